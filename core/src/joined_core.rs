@@ -95,7 +95,7 @@ impl JoinedCore {
     /// The built-in edge as the cluster metadata should list it. It is `None` without a link.
     pub(crate) fn edge_member(&self) -> Option<EdgeMember> {
         let name = self.links.as_ref()?.identity.name().clone();
-        Some(EdgeMember { name, region: String::new(), levels: self.levels, signed_off_ms: None })
+        Some(EdgeMember { name, region: String::new(), levels: self.levels, signed_off: None })
     }
 }
 

@@ -46,12 +46,12 @@ pub(crate) fn local_series(
     let for_feeds = cluster.clone();
     options.feed = Arc::new(move |edge| edge_feed(&for_feeds, edge));
     let for_losses = cluster.clone();
-    options.losses = Arc::new(move |tenant, from_ms, to_ms| {
+    options.losses = Arc::new(move |tenant, from, to| {
         let metadata = for_losses.metadata();
         let losses = metadata
             .losses
             .unacknowledged()
-            .filter(|loss| loss.overlaps(from_ms, to_ms) && loss.concerns(tenant));
+            .filter(|loss| loss.overlaps(from, to) && loss.concerns(tenant));
         let warning = |loss: &DataLoss| {
             format!(
                 "data that arrived {} may be missing from this answer: the cluster has recorded this as loss {}",

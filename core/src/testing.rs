@@ -8,12 +8,13 @@ use tributary_proto::{
     BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
 use tributary_store::View;
+use tributary_time::{Millis, Timestamp};
 
 /// The number of shards for which the batches are made.
 pub const SHARDS: u16 = 4;
 /// The time from which the watermarks count. It lies in the future, so that retention never expires
 /// their producer.
-const BASE_MS: i64 = 4_000_000_000_000;
+const BASE: Timestamp = Timestamp::from_ms(4_000_000_000_000);
 pub const PRODUCER: ProducerId = ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) };
 
 /// A batch with one span, whose watermark is its number in seconds.
@@ -44,7 +45,7 @@ pub fn batch_of(tenant: Tenant, shard: u16, seq: u64) -> ProducerMessage {
         shard: ShardId(shard),
         seq: Seq(seq),
         digest: Digest(content.digest()),
-        watermark_ms: BASE_MS + seq as i64 * 1000,
+        watermark_ms: (BASE + Millis::from_secs(seq as i64)).as_ms(),
         payload: Bytes::from(content.encode()),
     })
 }
@@ -54,17 +55,17 @@ pub fn join_edge(id: impl ToString, name: &str) -> MetadataCommand {
         name: name.parse().expect("a valid name"),
         region: String::new(),
         levels: Levels::SUPPORTED,
-        signed_off_ms: None,
+        signed_off: None,
     };
     MetadataCommand::JoinEdge { id: id.to_string(), member }
 }
 
 /// The watermark of the last batch of [`PRODUCER`] that a replica has applied, relative to the base
-/// time: 1000 times its number.
-pub fn watermark(view: &View) -> Option<i64> {
+/// time: as many seconds as its number.
+pub fn watermark(view: &View) -> Option<Millis> {
     view.completeness()
         .live
         .iter()
         .find(|(producer, _)| *producer == PRODUCER)
-        .map(|(_, ms)| *ms - BASE_MS)
+        .map(|(_, watermark)| *watermark - BASE)
 }

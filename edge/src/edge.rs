@@ -13,6 +13,7 @@ use tributary_disk::Files;
 use tributary_otlp::GroupTable;
 use tributary_proto::{BootId, EdgeId, ProducerId, ShardId, Shards};
 use tributary_runtime::{Budget, Clock, Shutdown, Task, TaskGroup};
+use tributary_time::Millis;
 use tributary_wal::SegmentLog;
 use tributary_wal::streams::StreamsService;
 
@@ -122,7 +123,8 @@ impl Edge {
         known.load().await?;
         let metrics = sequencer.metrics().clone();
         if is_remote {
-            metrics.feed.start(Some(config.layout.window_ms() + options.grace.as_millis() as u32));
+            let max_lag = config.layout.window_width() + Millis::from_duration(options.grace);
+            metrics.feed.start(Some(max_lag));
         }
         let dedup = sequencer.dedup().clone();
         let handle = EdgeHandle {

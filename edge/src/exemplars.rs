@@ -20,6 +20,7 @@ use futures::future::BoxFuture;
 use tributary_model::{Exemplar, ExemplarsByGroup, Family, GroupId, Tenant, encode_exemplars};
 use tributary_otlp::{Definition, GroupTable, RequestDeltas};
 use tributary_proto::ShardId;
+use tributary_time::Timestamp;
 
 /// The ids of the traces that exemplars lead to, by tenant.
 pub type ExemplarTraces = BTreeMap<Tenant, Vec<[u8; 16]>>;
@@ -31,9 +32,8 @@ pub(crate) type KeepTraces = Box<dyn Fn(ExemplarTraces) -> BoxFuture<'static, ()
 #[derive(Debug, Default)]
 pub(crate) struct OpenExemplars {
     entries: Vec<OpenExemplar>,
-    /// The index in `entries`, by the owner of an exemplar and the end of its minute in
-    /// milliseconds.
-    by_owner: HashMap<(GroupId, i64), u32>,
+    /// The index in `entries`, by the owner of an exemplar and the end of its minute.
+    by_owner: HashMap<(GroupId, Timestamp), u32>,
     /// A direct-mapped cache by the number of a group, which mostly saves the search in `by_owner`.
     cached: Vec<CachedExemplar>,
 }
@@ -42,8 +42,8 @@ pub(crate) struct OpenExemplars {
 #[derive(Clone, Copy, Debug, Default)]
 struct CachedExemplar {
     group: u32,
-    /// The end of the minute, or 0 in an unused entry.
-    minute_ms: i64,
+    /// The end of the minute, or the epoch in an unused entry.
+    minute: Timestamp,
     /// The index in [`OpenExemplars::entries`].
     at: u32,
     /// A lower bound of the exemplar's duration. Most spans are faster, and are skipped by this
@@ -107,10 +107,10 @@ impl OpenExemplars {
                 continue;
             }
             let group = cell.number.0;
-            let minute_ms = exemplar.minute_ms();
+            let minute = exemplar.minute();
             let entry = group as usize % CACHED_GROUPS;
             let cached = self.cached[entry];
-            let found = if (cached.group, cached.minute_ms) != (group, minute_ms) {
+            let found = if (cached.group, cached.minute) != (group, minute) {
                 self.find_or_add(&definitions.get(cell.slot), exemplar)
             } else if exemplar.duration_ns < cached.duration_ns {
                 continue;
@@ -125,7 +125,7 @@ impl OpenExemplars {
             open.is_proposed &= *exemplar <= open.exemplar;
             open.exemplar = *exemplar.max(&open.exemplar);
             let duration_ns = open.exemplar.duration_ns;
-            self.cached[entry] = CachedExemplar { group, minute_ms, at, duration_ns };
+            self.cached[entry] = CachedExemplar { group, minute, at, duration_ns };
         }
         left_out
     }
@@ -134,7 +134,7 @@ impl OpenExemplars {
     /// there is none yet. Returns `None` if that would exceed the limit.
     fn find_or_add(&mut self, group: &Definition<'_>, exemplar: &Exemplar) -> Option<u32> {
         let owner = owner_of(group);
-        match self.by_owner.entry((owner, exemplar.minute_ms())) {
+        match self.by_owner.entry((owner, exemplar.minute())) {
             Entry::Occupied(known) => Some(*known.get()),
             Entry::Vacant(_) if self.entries.len() == MAX_EXEMPLARS => None,
             Entry::Vacant(new) => {
@@ -155,19 +155,19 @@ impl OpenExemplars {
 
     /// Notes that a flush takes the spans that have been added so far, except for those that end in
     /// the time that stays open.
-    pub(crate) fn begin_flush(&mut self, open_ms: Range<i64>) {
+    pub(crate) fn begin_flush(&mut self, still_open: Range<Timestamp>) {
         for open in &mut self.entries {
-            open.is_flushed |= !open_ms.contains(&open.exemplar.end_ms);
+            open.is_flushed |= !still_open.contains(&open.exemplar.end);
         }
     }
 
     /// Defers the exemplars that exceed their share of `batch_bytes`, so that the next proposal
     /// leaves them out. Returns how many are thereby dropped, because their minutes end by
-    /// `over_ms`.
+    /// `watermark`.
     ///
     /// Exemplars of those minutes have priority, and tenants are served round-robin. Within a
     /// tenant, calls come before spans, and slow spans before fast ones.
-    pub(crate) fn defer_excess(&mut self, batch_bytes: usize, over_ms: i64) -> u64 {
+    pub(crate) fn defer_excess(&mut self, batch_bytes: usize, watermark: Timestamp) -> u64 {
         let mut new: Vec<_> = self.entries.iter_mut().filter(|open| open.is_new()).collect();
         for open in &mut new {
             open.is_deferred = false;
@@ -176,15 +176,15 @@ impl OpenExemplars {
         if new.len() <= allowed {
             return 0;
         }
-        let queue_of = |open: &OpenExemplar| (open.exemplar.minute_ms() > over_ms, open.tenant_at);
+        let queue_of = |open: &OpenExemplar| (open.exemplar.minute() > watermark, open.tenant_at);
         new.sort_unstable_by_key(|open| (queue_of(open), open.is_shown, Reverse(open.exemplar)));
         let queues = new.chunk_by_mut(|a, b| queue_of(a) == queue_of(b));
         let mut turns: Vec<_> = queues.flat_map(|queue| queue.iter_mut().enumerate()).collect();
-        turns.sort_by_key(|(turn, open)| (open.exemplar.minute_ms() > over_ms, *turn));
+        turns.sort_by_key(|(turn, open)| (open.exemplar.minute() > watermark, *turn));
         let mut dropped = 0;
         for (_, open) in &mut turns[allowed..] {
             open.is_deferred = true;
-            dropped += u64::from(open.exemplar.minute_ms() <= over_ms);
+            dropped += u64::from(open.exemplar.minute() <= watermark);
         }
         dropped
     }
@@ -207,10 +207,10 @@ impl OpenExemplars {
     }
 
     /// Returns the encoded exemplars that are new since the last call, by shard. Removes the
-    /// minutes up to `over_ms`.
+    /// minutes up to `watermark`.
     pub(crate) fn propose(
         &mut self,
-        over_ms: i64,
+        watermark: Timestamp,
         shards: u16,
         groups: &GroupTable,
     ) -> BTreeMap<ShardId, Vec<u8>> {
@@ -226,18 +226,18 @@ impl OpenExemplars {
             let by_group = by_tenant.entry(tenant.clone()).or_default();
             by_group.entry(open.owner).or_default().add(open.exemplar);
         }
-        self.remove_until(over_ms);
+        self.remove_until(watermark);
         by_shard
             .into_iter()
             .map(|(shard, by_tenant)| (shard, encode_exemplars(&by_tenant)))
             .collect()
     }
 
-    fn remove_until(&mut self, over_ms: i64) {
+    fn remove_until(&mut self, watermark: Timestamp) {
         let before = self.entries.len();
-        self.entries.retain(|open| open.exemplar.minute_ms() > over_ms || !open.is_flushed);
+        self.entries.retain(|open| open.exemplar.minute() > watermark || !open.is_flushed);
         if self.entries.len() < before {
-            let keys = self.entries.iter().map(|open| (open.owner, open.exemplar.minute_ms()));
+            let keys = self.entries.iter().map(|open| (open.owner, open.exemplar.minute()));
             self.by_owner = keys.zip(0..).collect();
             self.cached.clear();
         }
@@ -274,10 +274,14 @@ mod tests {
         groups
     }
 
+    fn at(ms: i64) -> Timestamp {
+        Timestamp::from_ms(ms)
+    }
+
     /// Adds spans, and flushes them.
     fn add(open: &mut OpenExemplars, groups: &GroupTable, spans: &[(u32, u64, i64)]) -> u64 {
         let left_out = add_unflushed(open, groups, spans);
-        open.begin_flush(0..0);
+        open.begin_flush(at(0)..at(0));
         left_out
     }
 
@@ -296,7 +300,7 @@ mod tests {
                 tributary_otlp::Observation::from_duration(&Layout::default(), 0),
             );
             let ids = SpanIds { trace: [1; 16], span: [1; 8] };
-            Exemplar { duration_ns, end_ms, ids }
+            Exemplar { duration_ns, end: at(end_ms), ids }
         });
         let exemplars: Vec<_> = exemplars.collect();
         open.add(&deltas, &exemplars, groups)
@@ -306,9 +310,9 @@ mod tests {
     fn each_shard_gets_the_slowest_spans_and_later_only_slower_ones() {
         let mut open = OpenExemplars::default();
         let groups = groups(4);
-        let proposed = |open: &mut OpenExemplars, over_ms| {
+        let proposed = |open: &mut OpenExemplars, watermark| {
             let mut proposed = Vec::new();
-            for (shard, payload) in open.propose(over_ms, 2, &groups) {
+            for (shard, payload) in open.propose(watermark, 2, &groups) {
                 let mut by_tenant = decode_exemplars(&payload).expect("reads");
                 for (id, exemplars) in by_tenant.remove(&Tenant::default()).expect("has some") {
                     assert_eq!(id.shard(2), shard.0);
@@ -321,9 +325,9 @@ mod tests {
         };
         let spans = [(0, 5, 0), (0, 7, 59_999), (0, 6, 3), (1, 9, 60_000), (3, 1, 5)];
         assert_eq!(add(&mut open, &groups, &spans), 0);
-        assert_eq!(proposed(&mut open, 10_000), [(0, 7), (1, 9), (3, 1)]);
+        assert_eq!(proposed(&mut open, at(10_000)), [(0, 7), (1, 9), (3, 1)]);
         add(&mut open, &groups, &[(0, 6, 4), (3, 2, 4)]);
-        assert_eq!(proposed(&mut open, 60_000), [(3, 2)]);
+        assert_eq!(proposed(&mut open, at(60_000)), [(3, 2)]);
         assert_eq!(open.entries.len(), 1, "a minute is over");
     }
 
@@ -331,17 +335,17 @@ mod tests {
     fn exemplars_wait_for_the_flush_that_has_their_spans() {
         let mut open = OpenExemplars::default();
         let groups = groups(4);
-        let proposed = |open: &mut OpenExemplars, over_ms| {
-            let sent = decode_exemplars(&open.propose(over_ms, 1, &groups)[&ShardId(0)]).unwrap();
+        let proposed = |open: &mut OpenExemplars, watermark| {
+            let sent = decode_exemplars(&open.propose(watermark, 1, &groups)[&ShardId(0)]).unwrap();
             sent[&Tenant::default()].keys().map(|id| id.0).collect::<Vec<_>>()
         };
         add_unflushed(&mut open, &groups, &[(0, 5, 69_999), (1, 5, 70_000), (3, 5, 100_000)]);
-        open.begin_flush(70_000..100_000);
+        open.begin_flush(at(70_000)..at(100_000));
         // This late span arrives during the flush.
         add_unflushed(&mut open, &groups, &[(2, 5, 0)]);
-        assert_eq!(proposed(&mut open, 70_000), [0, 3]);
-        open.begin_flush(80_000..110_000);
-        assert_eq!(proposed(&mut open, 80_000), [1, 2]);
+        assert_eq!(proposed(&mut open, at(70_000)), [0, 3]);
+        open.begin_flush(at(80_000)..at(110_000));
+        assert_eq!(proposed(&mut open, at(80_000)), [1, 2]);
     }
 
     #[test]
@@ -366,7 +370,7 @@ mod tests {
         assert_eq!(open.entries.len(), 1, "they count once against the limit");
 
         let aggregate = members[0].aggregate().unwrap().id(&tenant);
-        let payloads = open.propose(0, 64, &groups);
+        let payloads = open.propose(at(0), 64, &groups);
         assert_eq!(payloads.len(), 1);
         let sent = decode_exemplars(&payloads[&ShardId(aggregate.shard(64))]).unwrap();
         let durations_ns: Vec<_> =
@@ -380,14 +384,14 @@ mod tests {
         let groups = groups(1300);
         let spans: Vec<_> = (0..1300).map(|slot| (slot, u64::from(slot) + 1, 0)).collect();
         add(&mut open, &groups, &spans);
-        let mut propose = |batch_bytes, over_ms| {
-            let dropped = open.defer_excess(batch_bytes, over_ms);
-            let payload = &open.propose(over_ms, 1, &groups)[&ShardId(0)];
+        let mut propose = |batch_bytes, watermark| {
+            let dropped = open.defer_excess(batch_bytes, watermark);
+            let payload = &open.propose(watermark, 1, &groups)[&ShardId(0)];
             let sent = &decode_exemplars(payload).unwrap()[&Tenant::default()];
             (sent.keys().next().unwrap().0, sent.len(), dropped)
         };
-        assert_eq!(propose(100 * BATCH_BYTES_PER_EXEMPLAR, 10_000), (700, 600, 0));
-        assert_eq!(propose(0, 60_000), (200, 500, 200));
+        assert_eq!(propose(100 * BATCH_BYTES_PER_EXEMPLAR, at(10_000)), (700, 600, 0));
+        assert_eq!(propose(0, at(60_000)), (200, 500, 200));
     }
 
     #[test]
@@ -398,7 +402,7 @@ mod tests {
         add(&mut open, &groups, &[(0, 8, 0), (0, 9, 0), (0, 5, 0)]);
         add(&mut open, &groups, &[(same_entry, 5, 0), (0, 5, 60_000)]);
         assert_eq!(open.entries.len(), 3);
-        open.propose(120_000, 1, &groups);
+        open.propose(at(120_000), 1, &groups);
         add(&mut open, &groups, &[(0, 5, 0)]);
         assert_eq!(open.entries.len(), 1, "a late span becomes an exemplar again");
     }
@@ -411,7 +415,7 @@ mod tests {
         let spans: Vec<_> = (0..limit + 2).map(|slot| (slot, 5, 0)).collect();
         assert_eq!(add(&mut open, &groups, &spans), 2);
         assert_eq!(add(&mut open, &groups, &[(0, 6, 0)]), 0, "those that have one go on");
-        open.propose(60_000, 1, &groups);
+        open.propose(at(60_000), 1, &groups);
         assert_eq!(add(&mut open, &groups, &[(limit, 6, 0)]), 0, "there is capacity again");
     }
 }

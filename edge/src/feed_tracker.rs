@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use tributary_model::codec::Reader;
 use tributary_model::{Family, Feed, FeedKind, Field, Group, Labels, Naming, SampleRow};
 use tributary_otlp::{GroupIndex, GroupNumber, GroupTable};
+use tributary_time::Millis;
 
 /// The period after which the feed replaces the one that the cores have, and starts empty again. So
 /// the cores forget a service one to two periods after its last span.
@@ -43,8 +44,8 @@ pub(crate) struct FeedReport {
 }
 
 impl FeedTracker {
-    pub(crate) fn start(&self, max_lag_ms: Option<u32>) {
-        *self.state.lock() = Some(State::new(max_lag_ms));
+    pub(crate) fn start(&self, max_lag: Option<Millis>) {
+        *self.state.lock() = Some(State::new(max_lag));
     }
 
     /// Adds the groups that are new since the last call.
@@ -109,7 +110,7 @@ impl FeedTracker {
         let mut state = self.state.lock();
         let Some(state) = state.as_mut() else { return };
         if report.is_replacement && report.version == state.version {
-            *state = State::new(state.feed.max_lag_ms);
+            *state = State::new(state.feed.max_lag);
         } else {
             state.confirmed = Some((report.version, Instant::now()));
         }
@@ -131,9 +132,9 @@ impl FeedTracker {
 }
 
 impl State {
-    fn new(max_lag_ms: Option<u32>) -> Self {
+    fn new(max_lag: Option<Millis>) -> Self {
         let mut feed = Feed::default();
-        feed.max_lag_ms = max_lag_ms;
+        feed.max_lag = max_lag;
         let began = Instant::now();
         State { feed, began, next_group: GroupNumber(0), version: 0, confirmed: None }
     }
@@ -169,7 +170,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn service_is_reported_until_it_was_absent_for_a_whole_period() {
         let tracker = FeedTracker::default();
-        tracker.start(Some(12_000));
+        tracker.start(Some(Millis::from_secs(12)));
         let groups = GroupTable::new(10);
         add_service(&groups, "cart");
         assert_eq!(report(&tracker, &groups), Some(("cart".into(), false)));

@@ -5,6 +5,7 @@ use tributary_access::{Access, Limits};
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Labels, Layout, RequestSamples, Tenant};
 use tributary_otlp::{GroupIndex, GroupTable, RequestDeltas};
+use tributary_time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::delivery::reported_losses;
@@ -42,14 +43,14 @@ pub fn loss_reports(bytes: &[u8]) {
 pub fn otlp_metrics(request: &[u8]) {
     let account = Access::default().account(&Tenant::default());
     let layout = Layout::default();
-    let now_ms = 1 << 43;
-    let checks = SeriesChecks::new(&account, &Limits::default(), now_ms, std::time::Duration::MAX);
+    let now = Timestamp::from_ms(1 << 43);
+    let checks = SeriesChecks::new(&account, &Limits::default(), now, std::time::Duration::MAX);
     let external = Labels::from_pairs([("a", "b")]);
     let tenant = TenantMetrics::new(Default::default(), &external, Default::default());
     let groups = GroupTable::new(100);
     let mut charge = RateCharge::new(account.clone());
     let Ok(RequestSeries { samples, deltas, .. }) =
-        RequestSeries::read(request, &tenant, checks, &groups, &layout, now_ms, &mut charge)
+        RequestSeries::read(request, &tenant, checks, &groups, &layout, now, &mut charge)
     else {
         return;
     };

@@ -8,7 +8,8 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 use tributary_disk::Files;
 use tributary_otlp::GroupTable;
-use tributary_runtime::{Clock, DAY_MS, Shutdown};
+use tributary_runtime::{Clock, Shutdown};
+use tributary_time::{Millis, Timestamp};
 
 /// The minimum time between two saves of the file. After a crash, the journal usually has the newer
 /// groups.
@@ -40,7 +41,7 @@ impl KnownGroupsFile {
         let mut is_stopping = false;
         while !is_stopping {
             is_stopping = timeout(pause, shutdown.requested()).await.is_ok();
-            let day = self.clock.now_ms() / DAY_MS;
+            let day = (self.clock.now() - Timestamp::EPOCH) / Millis::DAY;
             let state = Some((day, self.groups.read().next_number()));
             if state == saved || self.groups.is_empty() {
                 continue;

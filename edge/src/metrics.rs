@@ -8,6 +8,7 @@ use tributary_otlp::Walked;
 use tributary_proto::ShardId;
 use tributary_receivers::{IngestError, ReceiverMetrics};
 use tributary_runtime::{BudgetMetrics, Histogram, Metric, NamedBudget, metric_specs, metrics};
+use tributary_time::{Millis, Timestamp};
 use tributary_wal::Damage;
 
 use crate::dedup::FingerprintSample;
@@ -234,20 +235,19 @@ impl Default for AckSeconds {
     }
 }
 
-/// For each shard with unacknowledged batches: when the last window of the first one ended, in
-/// milliseconds.
+/// For each shard with unacknowledged batches: when the last window of the first one ended.
 #[derive(Debug, Default)]
-pub(crate) struct UnackedSince(Mutex<BTreeMap<ShardId, i64>>);
+pub(crate) struct UnackedSince(Mutex<BTreeMap<ShardId, Timestamp>>);
 
 impl UnackedSince {
     /// Records when the windows of a shard's first unacknowledged batch ended. If the batch does
-    /// not say (`ended_ms` is `None`), an earlier value stays, or `now_ms` is used.
-    pub(crate) fn set(&self, shard: ShardId, ended_ms: Option<i64>, now_ms: i64) {
+    /// not say (`ended` is `None`), an earlier value stays, or `now` is used.
+    pub(crate) fn set(&self, shard: ShardId, ended: Option<Timestamp>, now: Timestamp) {
         let mut shards = self.0.lock();
-        if let Some(ended_ms) = ended_ms {
-            shards.insert(shard, ended_ms.min(now_ms));
+        if let Some(ended) = ended {
+            shards.insert(shard, ended.min(now));
         } else {
-            shards.entry(shard).or_insert(now_ms);
+            shards.entry(shard).or_insert(now);
         }
     }
 
@@ -255,16 +255,16 @@ impl UnackedSince {
         self.0.lock().remove(&shard);
     }
 
-    pub(crate) fn oldest_ms(&self) -> Option<i64> {
+    pub(crate) fn oldest(&self) -> Option<Timestamp> {
         self.0.lock().values().min().copied()
     }
 }
 
 impl EdgeMetrics {
     /// Updates the metrics that depend on the current time.
-    pub fn observe_time(&self, now_ms: i64) {
-        let age_ms = self.unacked_since.oldest_ms().map_or(0, |since_ms| now_ms - since_ms);
-        self.unacked_age_seconds.set(age_ms.max(0) as u64 / 1000);
+    pub fn observe_time(&self, now: Timestamp) {
+        let age = self.unacked_since.oldest().map_or(Millis::ZERO, |since| now - since);
+        self.unacked_age_seconds.set(age.to_duration().as_secs());
     }
 
     /// Rejects a request while the disk is full.

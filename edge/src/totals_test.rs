@@ -7,13 +7,14 @@ use tributary_model::codec::Writer;
 use tributary_model::{SPAN_WEIGHT, WindowEnd};
 use tributary_otlp::{Interned, RequestDeltas};
 use tributary_proto::{BootId, EdgeId};
+use tributary_time::{Millis, Timestamp};
 use tributary_wal::Index;
 
 use super::*;
 use crate::journal::record::{FlushScope, Record};
 
 const PRODUCER: ProducerId = ProducerId { edge: EdgeId([7; 16]), boot: BootId([1; 8]) };
-const ENDED: FlushScope = FlushScope::Ended { ahead_ms: 30_000 };
+const ENDED: FlushScope = FlushScope::Ended { ahead: Millis::from_secs(30) };
 
 struct World {
     groups: Arc<GroupTable>,
@@ -65,7 +66,7 @@ impl World {
     fn flush(&mut self, to_s: i64) {
         let flush = self
             .state
-            .prepare_flush(PRODUCER, ENDED, to_s * 1000, 4, |_| false)
+            .prepare_flush(PRODUCER, ENDED, Timestamp::from_secs(to_s), 4, |_| false)
             .expect("has something");
         self.state.apply(Index(self.next), Record::Flush(flush)).expect("names nothing");
         self.next += 1;

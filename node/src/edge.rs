@@ -33,6 +33,7 @@ use tributary_link::{Addresses, Link, ProtocolErrors, SystemNetwork};
 use tributary_model::{EdgeScope, Labels};
 use tributary_proto::node::CoreAddress;
 use tributary_runtime::{SystemClock, TaskGroup};
+use tributary_time::Millis;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::core::local_copy::{self, RunningCopy};
@@ -44,9 +45,8 @@ use crate::{demo, forwarding, inputs, remote_write, self_metrics};
 /// The timeout for a core's response. A core reports an unavailable shard much sooner, so only one
 /// that hangs reaches it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The flushes of all edges are spread over this many milliseconds, or over a tenth of a window if
-/// that is less.
-const FLUSH_SPREAD_MS: u64 = 1000;
+/// The flushes of all edges are spread over this time, or over a tenth of a window if that is less.
+const FLUSH_SPREAD: Millis = Millis::SECOND;
 
 const DIR: &str = "edge";
 const COPY_STOP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -282,10 +282,9 @@ fn check_hosts(identity: &NodeIdentity, ports: &Ports, config: &Config) {
 /// Gives an edge its own moment to flush, so that edges with the same configuration do not all send
 /// at one instant.
 fn spread_flushes(name: &str, config: &mut Config) {
-    let spread_ms = FLUSH_SPREAD_MS.min(config.edge.window.as_ms() / 10).max(1);
-    config.edge.grace = tributary_model::Duration::ms(
-        config.edge.grace.as_ms() + xxh3_64(name.as_bytes()) % spread_ms,
-    );
+    let spread = FLUSH_SPREAD.min(config.edge.window.to_millis() / 10).max(Millis::ONE);
+    let delay_ms = xxh3_64(name.as_bytes()) % spread.as_ms().unsigned_abs();
+    config.edge.grace = tributary_model::Duration::ms(config.edge.grace.as_ms() + delay_ms);
 }
 
 /// Chooses the addresses of the cores for the edge with this name.

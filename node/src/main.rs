@@ -20,6 +20,7 @@ use tributary_node::{core, edge, kafka, local, logs, process, restore};
 use tributary_otlp::pod::{NAMESPACE, WORKLOAD};
 use tributary_platform::{max_open_files, set_open_files_limit};
 use tributary_runtime::{Clock, SystemClock, TaskFailure};
+use tributary_time::Timestamp;
 
 type ExitCode = u8;
 const SUCCESS: ExitCode = 0;
@@ -62,7 +63,7 @@ enum Command {
         data: PathBuf,
         /// Time to go back to, such as 2026-03-01T12:00:00Z. The default is the end of the backup
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
-        until: Option<i64>,
+        until: Option<Timestamp>,
         /// Restores what there is, although the backup has a gap
         #[arg(long)]
         accept_loss: bool,
@@ -163,7 +164,7 @@ struct CoreArgs {
     restore: Option<BucketUrl>,
     /// Time to go back to, such as 2026-03-01T12:00:00Z. The default is the end of the backup
     #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "restore")]
-    until: Option<i64>,
+    until: Option<Timestamp>,
     /// Restores what there is, although the backup has a gap
     #[arg(long, requires = "restore")]
     accept_loss: bool,
@@ -213,7 +214,7 @@ fn main() {
             let CoreArgs { node, init, join, zone, advertise, .. } = args;
             let restore = args.restore.map(|url| RestoreSource {
                 url,
-                until_ms: args.until,
+                until: args.until,
                 accepts_loss: args.accept_loss,
                 takes_over: args.take_over,
             });
@@ -239,12 +240,7 @@ fn main() {
         Command::Health(args) => run_command(local::health::run(args)),
         Command::Installer(args) => run_command(local::installer::run(args)),
         Command::Restore { url, data, until, accept_loss, config } => {
-            let from = RestoreSource {
-                url,
-                until_ms: until,
-                accepts_loss: accept_loss,
-                takes_over: false,
-            };
+            let from = RestoreSource { url, until, accepts_loss: accept_loss, takes_over: false };
             run_command(restore(from, config, data))
         }
         Command::Check { file } => check_config(&file),
@@ -304,13 +300,13 @@ async fn restore(from: RestoreSource, config: Option<PathBuf>, data: PathBuf) ->
     Ok(())
 }
 
-fn parse_time(text: &str) -> Result<i64, &'static str> {
-    let time_ms = rfc3339::parse(text)
+fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
+    let time = rfc3339::parse(text)
         .ok_or("a date and a time with its zone are expected, such as 2026-03-01T12:00:00Z")?;
-    if time_ms > SystemClock.now_ms() {
+    if time > SystemClock.now() {
         return Err("this time is in the future: check its date and its zone");
     }
-    Ok(time_ms)
+    Ok(time)
 }
 
 /// Enables the deliberate bug that `TRIBUTARY_INJECTED_BUG` names. The suite `chaos` uses such

@@ -87,8 +87,8 @@ fn counting(edge: &Edge, labels: &Labels) -> CountingConfig {
 }
 
 fn layout(edge: &Edge) -> Layout {
-    let window_ms = u32::try_from(edge.window.as_ms()).expect("checked: divides a day");
-    Layout::new(window_ms, edge.histogram.bounds_ns()).expect("checked: bounds ascend")
+    Layout::new(edge.window.to_millis(), edge.histogram.bounds_ns())
+        .expect("checked: bounds ascend")
 }
 
 /// Compares the memory of the query that is being polled with its budget.
@@ -235,6 +235,7 @@ mod tests {
     use std::path::Path;
 
     use tributary_config::Config;
+    use tributary_time::Millis;
 
     use super::*;
 
@@ -287,7 +288,7 @@ receivers:
         assert_eq!((edge.dir.as_str(), edge.grace.as_secs()), ("edges/x", 1));
         assert_eq!((edge.journal_limit_bytes, edge.segment_bytes), (16 << 20, 4 << 20));
         let rules = edge.config;
-        assert_eq!(rules.layout.window_ms(), 5_000);
+        assert_eq!(rules.layout.window_width(), Millis::from_secs(5));
         assert_eq!(rules.layout.bounds_ns(), [1_000_000, 1_000_000_000]);
         assert_eq!(rules.dimensions, ["http.route"]);
         assert_eq!(rules.external, Labels::from_pairs([("region", "there"), ("zone", "a")]));

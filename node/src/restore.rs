@@ -28,9 +28,9 @@ pub async fn restore(from: &RestoreSource, config: &Config, data: &Path) -> Resu
     let disk = RealDisk::open(data.to_owned(), options::disk(&budgets))?;
     let _lock = DataDir::take(&disk).await?;
     let restored = async {
-        let RestoreSource { until_ms, accepts_loss, .. } = *from;
-        Restore { source: &source, until_ms, accepts_loss, target: RestoreTarget::Copy }
-            .prepare(&disk, SystemClock.now_ms())
+        let RestoreSource { until, accepts_loss, .. } = *from;
+        Restore { source: &source, until, accepts_loss, target: RestoreTarget::Copy }
+            .prepare(&disk, SystemClock.now())
             .await?;
         let options =
             Options { store: options::store(&config.store, &budgets), ..Options::default() };

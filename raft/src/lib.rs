@@ -43,6 +43,7 @@ pub use cluster::upkeep::maintain_membership;
 pub use error::ReplicationError;
 pub use node::core_condition::CoreCondition;
 pub use node::core_links::CoreLinks;
+pub use node::deletion_clock::DeletionTime;
 pub use node::options::CoreOptions;
 pub use node::raft_node::RaftNode;
 pub use replication::applied_log::AppliedLog;

@@ -4,6 +4,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tributary_runtime::Clock;
+use tributary_time::{Millis, NanoTimestamp, Timestamp};
 
 /// The maximum offset of a clock from the simulated time in seconds, apart from its skew.
 pub(crate) const LONGEST_STEP_S: u64 = 300;
@@ -16,62 +17,64 @@ pub(crate) struct SteppingClock {
 #[derive(Debug)]
 struct Inner {
     /// The constant offset of the clock from the simulated time.
-    skew_ms: i64,
+    skew: Millis,
     /// The offset of the last jump, in addition to the skew.
-    off_ms: i64,
+    offset: Millis,
     steps: Vec<Step>,
 }
 
 #[derive(Debug)]
 struct Step {
-    at_ms: i64,
+    at: Timestamp,
     /// The time that the clock showed just before the jump.
-    said_ms: i64,
+    shown: Timestamp,
 }
 
 impl SteppingClock {
-    pub(crate) fn new(skew_ms: i64) -> Self {
-        let inner = Inner { skew_ms, off_ms: 0, steps: Vec::new() };
+    pub(crate) fn new(skew: Millis) -> Self {
+        let inner = Inner { skew, offset: Millis::ZERO, steps: Vec::new() };
         SteppingClock { inner: Arc::new(Mutex::new(inner)) }
     }
 
     /// Makes the clock jump to this offset from the simulated time.
-    pub(crate) fn step_to(&self, off_ms: i64) {
-        let said_ms = self.now_ms();
+    pub(crate) fn step_to(&self, offset: Millis) {
+        let shown = self.now();
         let mut inner = self.inner.lock();
-        inner.steps.push(Step { at_ms: now_ms(), said_ms });
-        inner.off_ms = off_ms;
+        inner.steps.push(Step { at: now(), shown });
+        inner.offset = offset;
     }
 
     /// The most by which the clock has ever been ahead or behind.
-    pub(crate) fn largest_error_ms(&self) -> i64 {
-        let present_ms = (self.now_ms() - now_ms()).abs();
+    pub(crate) fn largest_error(&self) -> Millis {
+        let present = self.now().abs_diff(now());
         let inner = self.inner.lock();
-        inner.steps.iter().map(|step| (step.said_ms - step.at_ms).abs()).fold(present_ms, i64::max)
+        inner.steps.iter().map(|step| step.shown.abs_diff(step.at)).fold(present, Millis::max)
     }
 
     /// The highest time that the clock has shown since a moment of simulated time.
-    pub(crate) fn furthest_ms_since(&self, moment_ms: i64) -> i64 {
-        let now_ms = self.now_ms();
+    pub(crate) fn furthest_since(&self, moment: Timestamp) -> Timestamp {
+        let present = self.now();
         let inner = self.inner.lock();
-        let steps = inner.steps.iter().filter(|step| step.at_ms >= moment_ms);
-        steps.map(|step| step.said_ms).fold(now_ms, i64::max)
+        let steps = inner.steps.iter().filter(|step| step.at >= moment);
+        steps.map(|step| step.shown).fold(present, Timestamp::max)
     }
 }
 
 impl Clock for SteppingClock {
-    fn now_ns(&self) -> u64 {
+    fn now_ns(&self) -> NanoTimestamp {
         let inner = self.inner.lock();
-        now_ns().saturating_add_signed((inner.skew_ms + inner.off_ms) * 1_000_000)
+        let error_ns = (inner.skew + inner.offset).as_ms() * 1_000_000;
+        NanoTimestamp::from_ns(now_ns().saturating_add_signed(error_ns))
     }
 }
 
 /// The true simulated time, which no node sees.
+pub(crate) fn now() -> Timestamp {
+    NanoTimestamp::from_ns(now_ns()).to_timestamp()
+}
+
+/// The true simulated time, as the fields of a span have it.
 pub(crate) fn now_ns() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.expect("simulated time starts long after the epoch").as_nanos() as u64
-}
-
-pub(crate) fn now_ms() -> i64 {
-    (now_ns() / 1_000_000) as i64
 }

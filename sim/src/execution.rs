@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use tributary_runtime::DAY_MS;
+use tributary_time::Millis;
 
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::plan::Plan;
 use crate::scale::Scale;
 use crate::scripts::Script;
@@ -64,8 +64,9 @@ pub fn run(seed: u64, simulation: Simulation, print: bool) -> bool {
 /// Sleeps until `seconds` before the next midnight UTC, and returns the simulated time that has
 /// passed.
 async fn skip_to_before_midnight(seconds: u64) -> Duration {
-    let skipped_ms = (-now_ms() - seconds as i64 * 1000).rem_euclid(DAY_MS);
-    let skipped = Duration::from_millis(skipped_ms as u64);
+    let lead = Millis::from_secs(seconds as i64);
+    let earliest = now() + lead;
+    let skipped = (earliest.ceil(Millis::DAY) - earliest).to_duration();
     sleep(skipped).await;
     skipped
 }

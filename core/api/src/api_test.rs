@@ -23,6 +23,7 @@ use tributary_query::source::{Selection, SeriesSet, SeriesSource, SourceError};
 use tributary_runtime::testing::ManualClock;
 use tributary_runtime::{Clock, Shutdown, SystemClock};
 use tributary_store::Scrubber;
+use tributary_time::{Millis, Timestamp};
 
 use crate::schema::ResponseSchemas;
 use crate::testing::{Rig, get, send_request};
@@ -32,7 +33,7 @@ struct World {
     rig: Rig,
     api: Api,
     at: SocketAddr,
-    now_ms: i64,
+    now: Timestamp,
 }
 
 fn storage(rig: &Rig) -> Storage {
@@ -79,10 +80,10 @@ impl World {
         // Another test of this process may have been first.
         let _ = tracing_subscriber::registry().with(report::layer()).try_init();
         let rig = Rig::start().await;
-        let now_ms = SystemClock.now_ms();
+        let now = SystemClock.now();
         let sample = |shop, value| Sample {
             labels: Labels::from_pairs([("__name__", "sold"), ("shop", shop)]),
-            time_ms: now_ms,
+            time: now,
             value,
         };
         let metadata = Metadata {
@@ -91,7 +92,7 @@ impl World {
             help: "Probed.".into(),
             unit: String::new(),
         };
-        let probe_sample = |labels| Sample { labels, time_ms: now_ms + 1, value: 1.0 };
+        let probe_sample = |labels| Sample { labels, time: now + Millis::ONE, value: 1.0 };
         let up = Labels::from_pairs([("__name__", "up")]);
         let samples = vec![
             sample("a", 3.0),
@@ -120,7 +121,7 @@ impl World {
         let engine = Engine::default();
         let api = Api::new(options, engine, source, storage(&rig), Arc::default(), clock);
         let at = rig.serve(open_router(&api)).await;
-        World { rig, api, at, now_ms }
+        World { rig, api, at, now }
     }
 
     /// Starts another API, which reads from `source`, and considers every query slow.
@@ -171,14 +172,13 @@ impl World {
 #[tokio::test]
 async fn instant_and_range_queries_answer_in_prometheus_json() {
     let world = World::start().await;
-    let seconds = world.now_ms / 1_000 + 1;
-    let ms = (world.now_ms / 1_000 + 1) * 1_000;
+    let seconds = world.now.as_secs() + 1;
     let instant = world.data(&format!("/api/v1/query?query=sum(sold)&time={seconds}")).await;
     let vector = json!({"resultType": "vector", "result": [
         {"metric": {}, "value": [seconds, "7"]}
     ]});
     assert_eq!(instant, vector);
-    let stamp = tributary_model::rfc3339::format(ms);
+    let stamp = tributary_model::rfc3339::format(Timestamp::from_secs(seconds));
     let range = format!(
         "/api/v1/query_range?query=sold%7Bshop=%22a%22%7D&start={stamp}&end={}&step=10s",
         seconds + 10
@@ -218,7 +218,7 @@ async fn responses_have_the_fields_of_their_schemas_in_openapi() {
 #[tokio::test]
 async fn form_parameters_override_those_of_the_url() {
     let world = World::start().await;
-    let time = world.now_ms / 1_000 + 1;
+    let time = world.now.as_secs() + 1;
     let by_url = world.data(&format!("/api/v1/query?query=sold&time={time}")).await;
     let (status, answer) =
         world.post("/api/v1/query?query=1", &format!("query=sold&time={time}")).await;
@@ -250,7 +250,7 @@ async fn labels_values_and_series_search_all_stored_data() {
     let series = world.data("/api/v1/series?match[]=sold%7Bshop=%22b%22%7D&match[]=none").await;
     assert_eq!(series, json!([{"__name__": "sold", "shop": "b"}]));
     // The index has whole days.
-    let before = world.now_ms / 1_000 - 86_400;
+    let before = (world.now - Millis::DAY).as_secs();
     let none = world.data(&format!("/api/v1/label/shop/values?end={before}")).await;
     assert_eq!(none, json!([]));
 }
@@ -261,7 +261,7 @@ async fn federation_serves_the_current_values_of_chosen_series() {
     let path = r#"/federate?match[]=sold{shop="b"}&match[]={__name__=~"so.*"}"#;
     let (status, text) = get(world.at, path).await;
     assert!(
-        text.lines().skip(1).all(|line| line.ends_with(&format!(" {}", world.now_ms))),
+        text.lines().skip(1).all(|line| line.ends_with(&format!(" {}", world.now.as_ms()))),
         "{text}"
     );
     let lines: Vec<_> = text.lines().map(|line| line.rsplit_once(' ').unwrap().0).collect();
@@ -291,7 +291,7 @@ async fn status_tells_the_settings() {
     assert_eq!(flags["query.lookback-delta"], "300s");
     let started = world.data("/api/v1/status/runtimeinfo").await["startTime"].take();
     let started = tributary_model::rfc3339::parse(started.as_str().unwrap()).unwrap();
-    assert!((world.now_ms..world.now_ms + 60_000).contains(&started));
+    assert!((world.now..world.now + Millis::MINUTE).contains(&started));
     assert_eq!(world.data("/api/v1/status/config").await, json!({ "yaml": "" }));
 }
 
@@ -386,7 +386,10 @@ async fn status_counts_series_before_and_after_a_checkpoint() {
         assert_eq!(tenant_status["bytes"].as_u64() > Some(0), is_written, "{tenant_status}");
         let first = &data["headStats"]["minTime"];
         let last = &data["headStats"]["maxTime"];
-        assert!(first.as_i64() <= Some(world.now_ms) && last.as_i64() > first.as_i64(), "{data}");
+        assert!(
+            first.as_i64() <= Some(world.now.as_ms()) && last.as_i64() > first.as_i64(),
+            "{data}"
+        );
         world.rig.store.checkpoint().await.unwrap();
     }
 }
@@ -435,7 +438,7 @@ async fn matching_series_are_deleted_and_single_series_of_a_group_are_rejected()
 async fn delete_keeps_the_spans_before_its_start_but_not_a_sample_at_its_start() {
     let world = World::start().await;
     // The window that ends at `start` has one span, the next has two, and the third has four.
-    let start = world.now_ms / 1000 - 20;
+    let start = world.now.as_secs() - 20;
     let span = |(id, window): (usize, i64)| {
         let ns = ((start + window) * 1_000_000_000 - 500_000_000).to_string();
         let id = format!("{:016x}", id + 1);
@@ -454,7 +457,7 @@ async fn delete_keeps_the_spans_before_its_start_but_not_a_sample_at_its_start()
     assert_eq!(delete(&world, pay).await, 204);
     assert_eq!(world.data("/api/v1/label/shop/values").await, json!(["a", "b"]));
 
-    let at = format!("{}.{:03}", world.now_ms / 1000, world.now_ms % 1000);
+    let at = format!("{}.{:03}", world.now.as_secs(), world.now.as_ms() % 1000);
     let one_sample = format!("match[]=%7Bshop=%22b%22%7D&start={at}&end={at}");
     assert_eq!(delete(&world, &one_sample).await, 204);
     assert_eq!(world.data("/api/v1/label/shop/values").await, json!(["a"]));
@@ -596,7 +599,7 @@ async fn query_ends_when_its_client_disconnects() {
 #[tokio::test]
 async fn stats_are_added_on_request() {
     let world = World::start().await;
-    let time = world.now_ms / 1_000 + 1;
+    let time = world.now.as_secs() + 1;
     let path = format!("/api/v1/query?query=sum(sold)&time={time}");
     assert!(world.data(&path).await.get("stats").is_none());
     let data = world.data(&format!("{path}&stats=all")).await;

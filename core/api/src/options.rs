@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tributary_model::Labels;
 use tributary_query::report::SlowQueries;
+use tributary_time::Timestamp;
 
 use crate::workers::Workers;
 
@@ -60,7 +61,7 @@ pub struct ProbedTarget {
     /// The result of the last probe: `up`, `down` or `unknown`.
     pub health: &'static str,
     pub last_error: String,
-    pub last_probe_ms: Option<i64>,
+    pub last_probe: Option<Timestamp>,
     pub last_duration: Duration,
 }
 

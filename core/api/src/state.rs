@@ -16,6 +16,7 @@ use tributary_raft::Cluster;
 use tributary_rules::Rules;
 use tributary_runtime::{Clock, NamedBudget};
 use tributary_store::ScrubHandle;
+use tributary_time::Timestamp;
 
 use crate::metrics::ApiMetrics;
 use crate::options::Options;
@@ -50,7 +51,7 @@ struct Shared {
     admission: Admission,
     metrics: Arc<ApiMetrics>,
     known_regions: KnownRegions,
-    started_ms: i64,
+    started: Timestamp,
 }
 
 impl Api {
@@ -64,7 +65,7 @@ impl Api {
     ) -> Self {
         let admission = Admission::new(&options, access);
         let metrics = Arc::new(ApiMetrics::default());
-        let started_ms = clock.now_ms();
+        let started = clock.now();
         Api(Arc::new(Shared {
             options,
             engine,
@@ -74,7 +75,7 @@ impl Api {
             admission,
             metrics,
             known_regions: KnownRegions::default(),
-            started_ms,
+            started,
         }))
     }
 
@@ -126,14 +127,14 @@ impl Api {
         &self.0.known_regions
     }
 
-    pub(crate) fn started_ms(&self) -> i64 {
-        self.0.started_ms
+    pub(crate) fn started(&self) -> Timestamp {
+        self.0.started
     }
 
-    pub(crate) fn now_ms(&self) -> i64 {
-        self.0.clock.now_ms()
+    pub(crate) fn now(&self) -> Timestamp {
+        self.0.clock.now()
     }
 }
 
 /// A cache of the time at which each tenant was last found to have spans in each region.
-pub(crate) type KnownRegions = Mutex<HashMap<(Tenant, String), i64>>;
+pub(crate) type KnownRegions = Mutex<HashMap<(Tenant, String), Timestamp>>;

@@ -43,7 +43,7 @@ impl Rig {
         let node = linked.join(ClusterClock::new(Arc::new(SystemClock))).await.unwrap();
         let (store, shards) =
             ReplicatedStore::open(Arc::new(disk.clone()), options, node).await.unwrap();
-        let layout = Layout::new(Layout::MIN_WINDOW_MS, vec![1_000_000]).unwrap();
+        let layout = Layout::new(Layout::MIN_WINDOW, vec![1_000_000]).unwrap();
         let config = Config { layout, ..Config::default() };
         let grace = Duration::from_millis(50);
         let options = EdgeOptions { config, grace, ..EdgeOptions::default() };
@@ -88,7 +88,7 @@ impl Rig {
         let tenant = Tenant::default();
         let params = Params::default();
         for _ in 0..200 {
-            let now = SystemClock.now_ms();
+            let now = SystemClock.now();
             let answer = engine.instant(&*self.source, &tenant, query, now, &params);
             if let Value::Vector(samples) = answer.await.unwrap().value
                 && samples.len() >= count

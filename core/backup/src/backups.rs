@@ -12,12 +12,13 @@ use tributary_identity::NodeIdentity;
 use tributary_metadata::{AuditEvent, BackupChange, BackupGap, RestoredState};
 use tributary_raft::Cluster;
 use tributary_runtime::{Backoff, Counter, Metric, metric_specs};
+use tributary_time::{Millis, Timestamp};
 
 use crate::error::{BackupError, Result};
 use crate::listing::{BackupListing, RestorablePeriod};
 use crate::objects::bucket::{Bucket, BucketSize};
 use crate::objects::names::MANIFESTS;
-use crate::objects::retention::{Retention, daily_moments, earliest_ms};
+use crate::objects::retention::{daily_moments, earliest_time, period_start};
 use crate::options::Options;
 use crate::restore::rebuild::{Rebuilds, Repairs};
 use crate::restore::survivors::{possible_loss, take_over};
@@ -57,7 +58,7 @@ pub struct Backups {
     /// The uploader, or `None` without a bucket. Shards can still be rebuilt from a replica that
     /// has survived.
     uploader: Option<Uploader>,
-    started_ms: i64,
+    started: Timestamp,
     failures: Counter,
     /// The last error of each task that is currently failing, by the task's name.
     problems: Mutex<BTreeMap<&'static str, String>>,
@@ -78,7 +79,7 @@ impl Backups {
             stranded: Default::default(),
         });
         Arc::new(Backups {
-            started_ms: cluster.now_ms(),
+            started: cluster.now(),
             cluster,
             uploader,
             failures: Counter::default(),
@@ -210,30 +211,25 @@ impl Backups {
             let state = self.cluster.metadata();
             let manifests = bucket.names(MANIFESTS).await?;
             let BucketSize { objects, bytes } = bucket.size().await?;
-            let retention = Retention::new(options, self.cluster.now_ms());
-            let from_ms =
-                earliest_ms(&manifests).unwrap_or(i64::MAX).max(retention.point_in_time_ms);
-            let to_ms = state
+            let point_in_time = period_start(options.point_in_time, self.cluster.now());
+            let from = earliest_time(&manifests).unwrap_or(Timestamp::MAX).max(point_in_time);
+            let to = state
                 .backup
-                .complete_ms(&state.membership)
-                .map_or(i64::MIN, |to_ms| to_ms.max(from_ms));
+                .complete_until(&state.membership)
+                .map_or(Timestamp::MIN, |to| to.max(from));
             let daily = daily_moments(&manifests, state.membership.shards)
                 .into_iter()
-                .filter(|time_ms| *time_ms < from_ms);
-            let continuous = match state.backup.gap.filter(|gap| gap.to_ms > from_ms) {
-                Some(BackupGap { from_ms: end_ms, to_ms: begin_ms }) => {
-                    vec![(from_ms, end_ms), (begin_ms, to_ms)]
+                .filter(|time| *time < from);
+            let continuous = match state.backup.gap.filter(|gap| gap.to > from) {
+                Some(BackupGap { from: end, to: begin }) => {
+                    vec![(from, end), (begin, to)]
                 }
-                None => vec![(from_ms, to_ms)],
+                None => vec![(from, to)],
             };
-            let periods = daily
-                .map(|time_ms| (time_ms, time_ms))
-                .chain(continuous)
-                .filter(|(from_ms, to_ms)| from_ms <= to_ms);
+            let periods =
+                daily.map(|time| (time, time)).chain(continuous).filter(|(from, to)| from <= to);
             Ok(BackupListing {
-                periods: periods
-                    .map(|(from_ms, to_ms)| RestorablePeriod { from_ms, to_ms })
-                    .collect(),
+                periods: periods.map(|(from, to)| RestorablePeriod { from, to }).collect(),
                 bytes,
                 objects,
             })
@@ -246,14 +242,15 @@ impl Backups {
         let state = self.cluster.metadata();
         let backup = &state.backup;
         // A shard that is not in the backup lags since the backup, or else this process, began.
-        let began_ms = if backup.id == 0 { self.started_ms } else { backup.began_ms };
-        let complete_ms =
-            |shard| backup.shards.get(&shard).map_or(began_ms, |shard| shard.complete_ms);
-        let complete_ms = (0..state.membership.shards).map(complete_ms).min().unwrap_or(began_ms);
-        let age = |time_ms: i64| (self.cluster.now_ms() - time_ms).max(0) as f64 / 1000.0;
+        let began = if backup.id == 0 { self.started } else { backup.began };
+        let complete_until =
+            |shard| backup.shards.get(&shard).map_or(began, |shard| shard.complete_until);
+        let complete_until =
+            (0..state.membership.shards).map(complete_until).min().unwrap_or(began);
+        let age = |time: Timestamp| (self.cluster.now() - time).max(Millis::ZERO).as_secs_f64();
         let mut metrics = vec![
-            LAG.with_value(&[], age(complete_ms)),
-            UNVERIFIED.with_value(&[], age(backup.verified_ms.max(began_ms))),
+            LAG.with_value(&[], age(complete_until)),
+            UNVERIFIED.with_value(&[], age(backup.verified.max(began))),
             PROBLEMS.with_value(&[], backup.verification.problems.len() as f64),
             FAILURES.read(&[], &self.failures),
         ];

@@ -5,6 +5,7 @@ use std::fmt;
 use tributary_metadata::{DataLoss, LossCause};
 use tributary_model::rfc3339;
 use tributary_proto::ShardId;
+use tributary_time::Timestamp;
 
 use crate::objects::chain::Chains;
 
@@ -15,12 +16,12 @@ const MAX_NAMED_SHARDS: usize = 8;
 pub enum Gap {
     /// The listed shards have no intact tables.
     Tables { shards: Vec<ShardId> },
-    /// The log of the listed shards is interrupted. All of them can be restored up to `after_ms`.
-    Log { shards: Vec<ShardId>, after_ms: i64 },
-    /// The cluster metadata can only be restored as of `after_ms`, since later objects are damaged.
-    Metadata { after_ms: i64 },
-    /// The cluster was restored at `after_ms`, and has uploaded to the backup at `url` since.
-    LaterBackup { url: String, after_ms: i64 },
+    /// The log of the listed shards is interrupted. All of them can be restored up to `after`.
+    Log { shards: Vec<ShardId>, after: Timestamp },
+    /// The cluster metadata can only be restored as of `after`, since later objects are damaged.
+    Metadata { after: Timestamp },
+    /// The cluster was restored at `after`, and has uploaded to the backup at `url` since.
+    LaterBackup { url: String, after: Timestamp },
 }
 
 impl Gap {
@@ -28,13 +29,13 @@ impl Gap {
         let (mut shards, without_tables): (Vec<_>, Vec<_>) =
             shards.partition(|shard| chains.contains_key(shard));
         shards.retain(|shard| chains[shard].has_gap());
-        let after_ms = shards.iter().map(|shard| chains[shard].time_ms).min();
+        let after = shards.iter().map(|shard| chains[shard].time).min();
         let mut gaps = Vec::new();
         if !without_tables.is_empty() {
             gaps.push(Gap::Tables { shards: without_tables });
         }
-        if let Some(after_ms) = after_ms {
-            gaps.push(Gap::Log { shards, after_ms });
+        if let Some(after) = after {
+            gaps.push(Gap::Log { shards, after });
         }
         gaps
     }
@@ -45,15 +46,15 @@ impl Gap {
 
     /// Returns the data that a cluster loses if it goes on despite this gap, or `None` if the gap
     /// is only in the cluster metadata.
-    pub(crate) fn loss(&self, shard_count: u16, now_ms: i64) -> Option<DataLoss> {
-        let loss = |after_ms, shards: Vec<u16>| {
-            Some(DataLoss::after(LossCause::IncompleteBackup, after_ms, now_ms, shards))
+    pub(crate) fn loss(&self, shard_count: u16, now: Timestamp) -> Option<DataLoss> {
+        let loss = |after, shards: Vec<u16>| {
+            Some(DataLoss::after(LossCause::IncompleteBackup, after, now, shards))
         };
         let numbers = |shards: &[ShardId]| shards.iter().map(|shard| shard.0).collect();
         match self {
-            Gap::Tables { shards } => loss(0, numbers(shards)),
-            Gap::Log { shards, after_ms } => loss(*after_ms, numbers(shards)),
-            Gap::LaterBackup { after_ms, .. } => loss(*after_ms, (0..shard_count).collect()),
+            Gap::Tables { shards } => loss(Timestamp::EPOCH, numbers(shards)),
+            Gap::Log { shards, after } => loss(*after, numbers(shards)),
+            Gap::LaterBackup { after, .. } => loss(*after, (0..shard_count).collect()),
             Gap::Metadata { .. } => None,
         }
     }
@@ -69,21 +70,21 @@ impl fmt::Display for Gap {
             Gap::Tables { shards } => {
                 write!(f, "the tables of {} are damaged or missing", name_shards(shards))
             }
-            Gap::Log { shards, after_ms } => write!(
+            Gap::Log { shards, after } => write!(
                 f,
                 "the log of {} has a gap after {}, and cannot be restored beyond that",
                 name_shards(shards),
-                rfc3339::format(*after_ms)
+                rfc3339::format(*after)
             ),
-            Gap::Metadata { after_ms } => write!(
+            Gap::Metadata { after } => write!(
                 f,
                 "the cluster metadata after {} is damaged, so later changes of tenants, API keys and rules are lost",
-                rfc3339::format(*after_ms)
+                rfc3339::format(*after)
             ),
-            Gap::LaterBackup { url, after_ms } => write!(
+            Gap::LaterBackup { url, after } => write!(
                 f,
                 "the cluster was restored at {}, and its later data is in the backup at {url}, which you should restore instead unless that was a rehearsal",
-                rfc3339::format(*after_ms)
+                rfc3339::format(*after)
             ),
         }
     }

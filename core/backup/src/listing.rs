@@ -1,5 +1,7 @@
 //! What a backup holds, as an operator sees it.
 
+use tributary_time::Timestamp;
+
 pub struct BackupListing {
     /// The periods that can be restored, with the oldest first.
     pub periods: Vec<RestorablePeriod>,
@@ -11,6 +13,6 @@ pub struct BackupListing {
 
 /// A period of which any time can be restored. A daily backup is a period of one moment.
 pub struct RestorablePeriod {
-    pub from_ms: i64,
-    pub to_ms: i64,
+    pub from: Timestamp,
+    pub to: Timestamp,
 }

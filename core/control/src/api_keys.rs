@@ -5,6 +5,7 @@ use tributary_admin_proto::{CreateKeyRequest, KeyInfo, RegistryChanged};
 use tributary_model::Tenant;
 use tributary_proto::link::Levels;
 use tributary_raft::Cluster;
+use tributary_time::Timestamp;
 
 use crate::error::ControlError;
 use crate::registry_change::change_registry;
@@ -47,7 +48,7 @@ impl ApiKeys {
         fingerprint: Fingerprint,
     ) -> Result<RegistryChanged, ControlError> {
         let role = Role::Operator { is_read_only: false };
-        let key = Key { name, role, created_ms: self.cluster.now_ms(), expires_ms: None };
+        let key = Key { name, role, created: self.cluster.now(), expires: None };
         change_registry(
             &self.cluster,
             &self.status,
@@ -57,7 +58,9 @@ impl ApiKeys {
     }
 
     pub fn list(&self) -> Vec<KeyInfo> {
-        let info = |Key { name, role, created_ms, expires_ms }| {
+        let info = |Key { name, role, created, expires }| {
+            let created_ms = created.as_ms();
+            let expires_ms = expires.map(Timestamp::as_ms);
             let key = KeyInfo { name, created_ms, expires_ms, ..KeyInfo::default() };
             match role {
                 Role::Operator { is_read_only } => {
@@ -113,11 +116,11 @@ impl ApiKeys {
                 "release 0.1.0 cannot read the scope rules: first run 'tributary ctl upgrade finish'",
             ));
         }
-        read_key(info, self.cluster.now_ms()).map_err(ControlError::invalid)
+        read_key(info, self.cluster.now()).map_err(ControlError::invalid)
     }
 }
 
-fn read_key(info: KeyInfo, created_ms: i64) -> Result<Key, String> {
+fn read_key(info: KeyInfo, created: Timestamp) -> Result<Key, String> {
     let KeyInfo { name, tenants, scopes, is_operator, is_read_only, expires_ms, .. } = info;
     let is_allowed = |c: u8| c.is_ascii_alphanumeric() || b"-_.".contains(&c);
     if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
@@ -138,5 +141,5 @@ fn read_key(info: KeyInfo, created_ms: i64) -> Result<Key, String> {
         },
         _ => return Err("an API key is either an operator key, or has tenants and scopes".into()),
     };
-    Ok(Key { name, role, created_ms, expires_ms })
+    Ok(Key { name, role, created, expires: expires_ms.map(Timestamp::from_ms) })
 }

@@ -2,6 +2,7 @@
 
 use tributary_admin_proto::{AuditEntry, AuditList, ListAuditRequest};
 use tributary_metadata::AuditRecord;
+use tributary_time::Timestamp;
 
 use crate::control::Control;
 
@@ -10,9 +11,10 @@ impl Control {
     /// metadata.
     pub fn list_audit(&self, request: &ListAuditRequest) -> AuditList {
         let ListAuditRequest { tenant, search, since_ms, limit } = request;
-        let is_wanted = |AuditRecord { time_ms, actor, event, .. }: &&AuditRecord| {
+        let since = Timestamp::from_ms(*since_ms);
+        let is_wanted = |AuditRecord { time, actor, event, .. }: &&AuditRecord| {
             let texts = [&actor.name, &actor.address, &event.action, &event.details];
-            time_ms >= since_ms
+            *time >= since
                 && (tenant.is_empty() || event.tenant.split(", ").any(|name| name == tenant))
                 && texts.iter().any(|text| text.contains(search))
         };
@@ -24,9 +26,9 @@ impl Control {
 }
 
 fn entry(record: &AuditRecord) -> AuditEntry {
-    let AuditRecord { time_ms, actor, event, error, .. } = record.clone();
+    let AuditRecord { time, actor, event, error, .. } = record.clone();
     AuditEntry {
-        time_ms,
+        time_ms: time.as_ms(),
         actor: actor.name,
         address: actor.address,
         action: event.action,

@@ -41,8 +41,8 @@ impl CoreRegistry {
         let id = match (self.find_core(core), registered) {
             // The others have replaced the core already, or it has never joined.
             (Err(_), Some(registered)) => {
-                let now_ms = self.cluster.now_ms();
-                let end = MetadataCommand::EndRegistration { key: registered.key, now_ms };
+                let now = self.cluster.now();
+                let end = MetadataCommand::EndRegistration { key: registered.key, now };
                 return self.cluster.change(end).await.map(|()| String::new());
             }
             (found, _) => found?,

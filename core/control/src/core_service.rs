@@ -114,7 +114,7 @@ impl CoreService {
         ResponseKind::Heartbeat(HeartbeatResponse {
             followers: vec![FollowerState::Missing.into(); heartbeat.leaderships.len()],
             membership: self.control.cluster.membership().encode(),
-            now_ms: self.control.cluster.now_ms(),
+            now_ms: self.control.cluster.now().as_ms(),
             ..HeartbeatResponse::default()
         })
     }

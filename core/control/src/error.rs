@@ -37,7 +37,7 @@ pub enum ControlError {
         "this shortens the retention, and older data is deleted immediately and permanently: --force confirms it"
     )]
     ShorterRetention,
-    #[error("{0} was connected within the last {seconds} s: stop it, and try again after that time. --force removes it at once", seconds = EdgeReports::UNREACHABLE_AFTER_MS / 1000)]
+    #[error("{0} was connected within the last {seconds} s: stop it, and try again after that time. --force removes it at once", seconds = EdgeReports::UNREACHABLE_AFTER.as_secs())]
     EdgeConnected(String),
     #[error(
         "the edge may be connected to {core}, which does not answer: {problem}. --force removes it anyway"

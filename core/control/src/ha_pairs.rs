@@ -18,6 +18,7 @@ use tributary_model::{Limit, LimitExceeded, Tenant};
 use tributary_proto::ReplicaElector;
 use tributary_proto::link::{ElectReplicas, ElectedReplica, ElectedReplicas, HaReplica};
 use tributary_raft::{ChangeError, Cluster};
+use tributary_time::Timestamp;
 
 /// A pair that has not written for this long is forgotten when its tenant has a new pair.
 const FORGET_AFTER: Duration = Duration::from_secs(3600);
@@ -50,8 +51,8 @@ impl ReplicaElector for HaPairs {
 impl HaPairs {
     async fn decide(&self, request: ElectReplicas) -> Result<ElectedReplicas, ElectionError> {
         let tenant = self.check(&request)?;
-        let now_ms = self.0.now_ms();
-        let states = self.changes(&tenant, &request.candidates, now_ms);
+        let now = self.0.now();
+        let states = self.changes(&tenant, &request.candidates, now);
         if !states.is_empty() {
             let change = RuleChange::PutStates { evaluator: None, states };
             let stored = timeout(CHANGE_TIMEOUT, self.0.change_rule_states(&change)).await;
@@ -62,7 +63,7 @@ impl HaPairs {
         let known = self.0.rule_states();
         let elected = request.candidates.iter().map(|candidate| {
             let document = known.states.get(&key(&tenant, &candidate.pair));
-            document.and_then(|document| read(document, now_ms)).unwrap_or_default()
+            document.and_then(|document| read(document, now)).unwrap_or_default()
         });
         Ok(ElectedReplicas { elected: elected.collect() })
     }
@@ -79,7 +80,12 @@ impl HaPairs {
     }
 
     /// Returns the documents that the candidates change. A pair beyond the limit gets none.
-    fn changes(&self, tenant: &Tenant, candidates: &[HaReplica], now_ms: i64) -> DocumentChanges {
+    fn changes(
+        &self,
+        tenant: &Tenant,
+        candidates: &[HaReplica],
+        now: Timestamp,
+    ) -> DocumentChanges {
         let known = self.0.rule_states();
         let mut changes = DocumentChanges::new();
         let mut in_use = BTreeSet::new();
@@ -89,7 +95,7 @@ impl HaPairs {
             let prefix = key(tenant, "");
             let documents = known.states.range(prefix.clone()..);
             for (key, document) in documents.take_while(|(key, _)| key.starts_with(&*prefix)) {
-                if read(document, now_ms).is_some_and(|elected| elected.age() < FORGET_AFTER) {
+                if read(document, now).is_some_and(|elected| elected.age() < FORGET_AFTER) {
                     in_use.insert(key.clone());
                 } else {
                     changes.insert(key.clone(), None);
@@ -99,7 +105,7 @@ impl HaPairs {
         for HaReplica { pair, replica } in candidates {
             let key = key(tenant, pair);
             let document = changes.get(&key).map_or(known.states.get(&key), Option::as_ref);
-            let elected = document.and_then(|document| read(document, now_ms));
+            let elected = document.and_then(|document| read(document, now));
             let wins = match &elected {
                 Some(own) if own.replica == *replica => own.age() >= ElectedReplica::RENEW_AFTER,
                 Some(other) => other.age() >= ElectedReplica::FAILOVER_AFTER,
@@ -112,7 +118,7 @@ impl HaPairs {
                 info!(%tenant, pair, replica, "electing a replica of an HA pair");
             }
             in_use.insert(key.clone());
-            changes.insert(key, Some(format!("{now_ms} {replica}").into()));
+            changes.insert(key, Some(format!("{} {replica}", now.as_ms()).into()));
         }
         changes
     }
@@ -124,8 +130,8 @@ fn key(tenant: &Tenant, pair: &str) -> Arc<str> {
 
 /// Decodes the election document of a pair. A time in the future also counts as an age, so that a
 /// wrong clock cannot prevent a failover.
-fn read(document: &Bytes, now_ms: i64) -> Option<ElectedReplica> {
+fn read(document: &Bytes, now: Timestamp) -> Option<ElectedReplica> {
     let (seen_ms, replica) = str::from_utf8(document).ok()?.split_once(' ')?;
-    let age_ms = now_ms.abs_diff(seen_ms.parse().ok()?);
+    let age_ms = now.as_ms().abs_diff(seen_ms.parse().ok()?);
     Some(ElectedReplica { replica: replica.to_owned(), age_ms })
 }

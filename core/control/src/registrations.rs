@@ -18,6 +18,7 @@ use tributary_metadata::{Applicant, JoinRejection, MetadataCommand, Rejection, T
 use tributary_model::EdgeScope;
 use tributary_proto::node::KeyProof;
 use tributary_raft::Cluster;
+use tributary_time::Millis;
 use tributary_tls::pki::{NodeKey, PeerName, PublicKey, TrustedCas, certificate_fingerprint};
 
 use crate::api_keys::ApiKeys;
@@ -33,7 +34,7 @@ const MAX_WANTED_NAME_BYTES: usize = 54;
 /// The least time between two Raft entries that callers without a known token or key can cause.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 /// The lifetime of the token for a node that its platform has vouched for.
-const VOUCHED_TOKEN_MS: i64 = 60_000;
+const VOUCHED_TOKEN: Millis = Millis::MINUTE;
 const REMOVED: ControlError = ControlError::Refused(Rejection::Join(JoinRejection::Removed));
 
 pub struct Registrations {
@@ -61,13 +62,13 @@ impl Registrations {
             )));
         }
         let token = Fingerprint::digest(secret);
-        let now_ms = self.cluster.now_ms();
+        let now = self.cluster.now();
         self.enter(Applicant {
             token,
             key: key.fingerprint().to_string(),
             is_core,
             wanted_name,
-            now_ms,
+            now,
             region,
             hosts,
         })
@@ -91,7 +92,7 @@ impl Registrations {
         let wanted_name = name.short().to_owned();
         PeerName::check_short(&wanted_name).map_err(ControlError::invalid)?;
         let state = self.cluster.latest_metadata().await?;
-        let now_ms = self.cluster.now_ms();
+        let now = self.cluster.now();
         if state.registrations.for_key(&key.fingerprint().to_string()).is_some() {
             return self.credentials(&key, is_core).await;
         }
@@ -108,7 +109,7 @@ impl Registrations {
             location,
             hosts,
             uses_left: 1,
-            expires_ms: now_ms + VOUCHED_TOKEN_MS,
+            expires: now + VOUCHED_TOKEN,
             scope: scope.map(|scope| read_scope(&self.cluster, scope.to_field())).transpose()?,
         };
         let token = with_scope(&self.cluster, token);
@@ -118,11 +119,11 @@ impl Registrations {
             key: key_text,
             is_core,
             wanted_name,
-            now_ms,
+            now,
             region: String::new(),
             hosts: Vec::new(),
         };
-        self.cluster.change(MetadataCommand::CreateToken { fingerprint, token, now_ms }).await?;
+        self.cluster.change(MetadataCommand::CreateToken { fingerprint, token, now }).await?;
         self.cluster.change(MetadataCommand::Join(applicant)).await?;
         self.cluster.change(MetadataCommand::RevokeToken { fingerprint }).await?;
         self.credentials(&key, is_core).await
@@ -295,7 +296,7 @@ impl Registrations {
             ..NodeCredentials::default()
         };
         let lifetime = membership.settings.certificate_lifetime.get();
-        Ok(issue_credentials(ca, node, key, lifetime, self.cluster.now_ms())?)
+        Ok(issue_credentials(ca, node, key, lifetime, self.cluster.now())?)
     }
 }
 

@@ -24,9 +24,10 @@ use tracing::{info, warn};
 use tributary_metadata::{MetadataCommand, RetentionPolicy};
 use tributary_model::Tenant;
 use tributary_proto::{Ack, ShardId};
-use tributary_raft::Cluster;
-use tributary_runtime::{DAY_MS, Shutdown};
+use tributary_raft::{Cluster, DeletionTime};
+use tributary_runtime::Shutdown;
 use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, View};
+use tributary_time::{Millis, Timestamp};
 
 const ROUND_EVERY: Duration = Duration::from_secs(3600);
 /// The backoff before the next round if a shard did not respond.
@@ -35,7 +36,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(60);
 const CLOCK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long closed producers are remembered. An edge may be offline for this long and then deliver
 /// data of its earlier processes.
-const PRODUCER_RETENTION_MS: i64 = 400 * DAY_MS;
+const PRODUCER_RETENTION: Millis = Millis::from_days(400);
 
 pub struct RetentionTask {
     cluster: Cluster,
@@ -58,16 +59,13 @@ impl RetentionTask {
     pub async fn run(self, shutdown: Shutdown) {
         let work = Box::pin(async {
             loop {
-                let (policies, now_ms) = self.agreed().await;
-                let pause = if self.run_round(&policies, now_ms).await {
-                    ROUND_EVERY
-                } else {
-                    RETRY_BACKOFF
-                };
+                let (policies, now) = self.agreed().await;
+                let pause =
+                    if self.run_round(&policies, now).await { ROUND_EVERY } else { RETRY_BACKOFF };
                 tokio::select! {
                     () = sleep(pause) => {}
                     () = self.await_other_policies(&policies) => {}
-                    _ = self.await_deletion_time(now_ms + DAY_MS) => {}
+                    _ = self.await_deletion_time(now.timestamp() + Millis::DAY) => {}
                 }
             }
         });
@@ -80,23 +78,23 @@ impl RetentionTask {
     /// Returns the latest policies and the time of the deletion clock, once the cores' clocks
     /// agree. It catches up with the cluster metadata first, since a core that was down may have
     /// old settings.
-    async fn agreed(&self) -> (Policies, i64) {
+    async fn agreed(&self) -> (Policies, DeletionTime) {
         loop {
-            let now_ms = self.await_deletion_time(i64::MIN).await;
+            let now = self.await_deletion_time(Timestamp::MIN).await;
             if self.cluster.is_alone()
                 || self.cluster.change(MetadataCommand::Barrier).await.is_ok()
             {
-                return (self.policies(), now_ms);
+                return (self.policies(), now);
             }
             sleep(CLOCK_POLL_INTERVAL).await;
         }
     }
 
     /// Waits until the deletion clock has reached a time, and returns what it shows.
-    async fn await_deletion_time(&self, least_ms: i64) -> i64 {
+    async fn await_deletion_time(&self, least: Timestamp) -> DeletionTime {
         loop {
-            match self.cluster.deletion_ms() {
-                Some(now_ms) if now_ms >= least_ms => return now_ms,
+            match self.cluster.deletion_time() {
+                Some(now) if now.timestamp() >= least => return now,
                 _ => sleep(CLOCK_POLL_INTERVAL).await,
             }
         }
@@ -131,7 +129,7 @@ impl RetentionTask {
     }
 
     /// Sends the cutoffs of all tenants. Returns whether all shards responded.
-    async fn run_round(&self, policies: &Policies, now_ms: i64) -> bool {
+    async fn run_round(&self, policies: &Policies, now: DeletionTime) -> bool {
         let views = self.cluster.store().views();
         let tenants: BTreeSet<_> = views.iter().flat_map(View::tenants).collect();
         // Failed shards get the cutoffs in a later round, once they are open again.
@@ -140,16 +138,16 @@ impl RetentionTask {
         let mut all_responded = true;
         for tenant in tenants {
             let policy = policies.tenants.get(&tenant).unwrap_or(&policies.policy);
-            all_responded &= self.set_retention(&shards, &tenant, cutoffs(policy, now_ms)).await;
+            all_responded &= self.set_retention(&shards, &tenant, cutoffs(policy, now)).await;
             if let Err(error) = self.cluster.store().expire_series(&tenant).await {
                 warn!(%tenant, %error, "cannot remove series without data now; trying again later");
                 all_responded = false;
             }
         }
         // Whole days, so that this has an effect only once a day.
-        let until_ms = (now_ms - PRODUCER_RETENTION_MS).div_euclid(DAY_MS) * DAY_MS;
+        let until = (now.timestamp() - PRODUCER_RETENTION).floor(Millis::DAY);
         let proposals = shards.iter().map(|shard| {
-            self.cluster.store().propose(*shard, ShardCommand::ExpireProducers { until_ms })
+            self.cluster.store().propose(*shard, ShardCommand::ExpireProducers { until })
         });
         let results = join_all(proposals).await;
         all_responded && results.iter().all(Result::is_ok)
@@ -185,9 +183,9 @@ impl RetentionTask {
 }
 
 /// The times before which data has expired under a policy.
-pub fn cutoffs(policy: &RetentionPolicy, now_ms: i64) -> RetentionCutoffs {
-    let [raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms] =
+pub fn cutoffs(policy: &RetentionPolicy, now: DeletionTime) -> RetentionCutoffs {
+    let [raw, minutes, hours, exemplars, samples] =
         [policy.raw, policy.minutes, policy.hours, policy.exemplars, policy.samples]
-            .map(|kept| now_ms.saturating_sub_unsigned(kept.as_ms()));
-    RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms }
+            .map(|kept| now.timestamp().saturating_sub(kept.to_millis()));
+    RetentionCutoffs { raw, minutes, hours, exemplars, samples }
 }

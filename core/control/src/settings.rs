@@ -3,6 +3,7 @@
 use tributary_metadata::{AuditEvent, MetadataCommand, Settings};
 use tributary_model::rfc3339;
 use tributary_raft::Cluster;
+use tributary_time::Timestamp;
 
 use crate::error::ControlError;
 
@@ -17,8 +18,8 @@ impl ClusterSettings {
     }
 
     /// Confirms that the cluster time is right, so that data expires by it. Returns that time.
-    pub async fn confirm_clock(&self) -> Result<i64, ControlError> {
-        let event = AuditEvent::new("clock.confirm", rfc3339::format(self.cluster.now_ms()));
+    pub async fn confirm_clock(&self) -> Result<Timestamp, ControlError> {
+        let event = AuditEvent::new("clock.confirm", rfc3339::format(self.cluster.now()));
         let confirmed = self.cluster.audited(event, self.cluster.confirm_time()).await?;
         confirmed.map_err(ControlError::unavailable)
     }

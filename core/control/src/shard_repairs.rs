@@ -9,6 +9,7 @@ use tributary_metadata::{
 };
 use tributary_proto::ShardId;
 use tributary_raft::{ChangeError, Cluster};
+use tributary_time::Timestamp;
 
 use crate::status::{ClusterStatus, can_be_rebuilt, furthest_replica, has_quorum};
 
@@ -42,9 +43,12 @@ impl ShardRepairs {
             .ok_or(Rejection::NotStopped { shard, index })?;
         let entry = SkippedEntry { shard, index, hash: entry.hash };
         // No replica can say when the entry arrived, but the backup has stood still since.
-        let from_ms = metadata.backup.shards.get(&shard).map_or(0, |backup| backup.complete_ms);
-        let loss =
-            DataLoss::after(LossCause::SkippedEntry, from_ms, self.cluster.now_ms(), [shard]);
+        let from = metadata
+            .backup
+            .shards
+            .get(&shard)
+            .map_or(Timestamp::EPOCH, |backup| backup.complete_until);
+        let loss = DataLoss::after(LossCause::SkippedEntry, from, self.cluster.now(), [shard]);
         self.cluster.record_loss(loss).await?;
         self.cluster.change(MetadataCommand::SkipEntry(entry)).await
     }

@@ -13,8 +13,8 @@ use tributary_proto::link::{Levels, TenantCounts};
 use tributary_proto::node::TenantUse;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
-use tributary_runtime::DAY_MS;
 use tributary_store::{DeleteId, DeleteRequest, TimeRange, View};
+use tributary_time::{Millis, Timestamp};
 
 use crate::cardinality::Cardinality;
 use crate::error::ControlError;
@@ -137,16 +137,16 @@ impl Tenants {
             groups: Some(Vec::new()),
             naming: Naming::default(),
             series: Vec::new(),
-            range: TimeRange { from_ms: i64::MIN, to_ms: self.cluster.now_ms() + DAY_MS },
+            range: TimeRange { from: Timestamp::MIN, to: self.cluster.now() + Millis::DAY },
         }
     }
 
     /// Waits until the edges that are on time have sent all that they have accepted so far.
     async fn await_flushes(&self) {
-        let now_ms = self.cluster.now_ms();
-        let pending = now_ms - FLUSH_TIMEOUT.as_millis() as i64..now_ms;
+        let now = self.cluster.now();
+        let pending = now - Millis::from_duration(FLUSH_TIMEOUT)..now;
         let is_pending = |view: &View| {
-            view.completeness().live.iter().any(|(_, watermark_ms)| pending.contains(watermark_ms))
+            view.completeness().live.iter().any(|(_, watermark)| pending.contains(watermark))
         };
         while self.cluster.store().views().iter().any(is_pending) {
             sleep(Duration::from_millis(100)).await;

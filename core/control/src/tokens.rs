@@ -9,6 +9,7 @@ use tributary_model::EdgeScope;
 use tributary_proto::link::Levels;
 use tributary_proto::node;
 use tributary_raft::Cluster;
+use tributary_time::Timestamp;
 use tributary_tls::pki::{PeerName, check_host};
 
 use crate::error::ControlError;
@@ -22,14 +23,14 @@ pub struct Tokens {
 impl Tokens {
     pub fn list(&self) -> Vec<TokenInfo> {
         let state = self.cluster.metadata();
-        let now_ms = self.cluster.now_ms();
+        let now = self.cluster.now();
         let usable = state
             .registrations
             .tokens
             .iter()
-            .filter(|(_, token)| token.uses_left > 0 && token.expires_ms > now_ms);
+            .filter(|(_, token)| token.uses_left > 0 && token.expires > now);
         let info = |(fingerprint, token): (&Fingerprint, &Token)| {
-            let Token { is_for_cores, name, location, hosts, uses_left, expires_ms, scope } =
+            let Token { is_for_cores, name, location, hosts, uses_left, expires, scope } =
                 token.clone();
             TokenInfo {
                 id: Token::id(fingerprint),
@@ -38,7 +39,7 @@ impl Tokens {
                 location,
                 hosts,
                 uses_left,
-                expires_ms,
+                expires_ms: expires.as_ms(),
                 scope: scope.to_field(),
             }
         };
@@ -63,11 +64,7 @@ impl Tokens {
             ));
         }
         self.cluster
-            .change(MetadataCommand::CreateToken {
-                fingerprint,
-                token,
-                now_ms: self.cluster.now_ms(),
-            })
+            .change(MetadataCommand::CreateToken { fingerprint, token, now: self.cluster.now() })
             .await?;
         Ok(cores)
     }
@@ -127,7 +124,8 @@ fn read_token(info: TokenInfo, scope: Option<EdgeScope>) -> Result<Token, String
         PeerName::check_short(name).map_err(|error| error.to_string())?;
     }
     check_location_and_hosts(&location, &hosts)?;
-    let token = Token { is_for_cores, name, location, hosts, uses_left, expires_ms, scope };
+    let expires = Timestamp::from_ms(expires_ms);
+    let token = Token { is_for_cores, name, location, hosts, uses_left, expires, scope };
     if token
         .scope
         .as_ref()

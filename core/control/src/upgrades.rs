@@ -36,15 +36,12 @@ pub struct Upgrades {
 impl Upgrades {
     pub fn status(&self) -> RolloutStatus {
         let state = self.cluster.metadata();
-        let now_ms = self.cluster.now_ms();
+        let now = self.cluster.now();
         let node = |name: &PeerName| {
             let known = state.rollout.nodes.get(name).cloned().unwrap_or_default();
             NodeRelease {
                 name: name.to_string(),
-                installing: known
-                    .lock_at(now_ms)
-                    .map(|lock| lock.release.clone())
-                    .unwrap_or_default(),
+                installing: known.lock_at(now).map(|lock| lock.release.clone()).unwrap_or_default(),
                 release: known.release,
                 is_automatic: known.is_automatic,
                 failures: known.failures.into_iter().collect(),
@@ -84,7 +81,7 @@ impl Upgrades {
         check_name(&release)?;
         let state = self.cluster.metadata();
         if let Err(refusal) =
-            state.rollout.check_lock(&node, &release, self.cluster.now_ms(), &state.registrations)
+            state.rollout.check_lock(&node, &release, self.cluster.now(), &state.registrations)
         {
             return wait_or_fail(refusal);
         }
@@ -100,7 +97,7 @@ impl Upgrades {
         let lock = RolloutChange::AcquireLock {
             node: node.clone(),
             release: release.clone(),
-            now_ms: self.cluster.now_ms(),
+            now: self.cluster.now(),
         };
         match self.cluster.change(MetadataCommand::ChangeRollout(lock)).await {
             Ok(()) => {

@@ -7,11 +7,11 @@ use tributary_model::{Family, PEER, PEER_KIND, PeerKind, SpanKind};
 use tributary_query::source::SourceError;
 use tributary_query::{Callees, HistogramSeries, Node, Steps};
 use tributary_store::MatchOp;
+use tributary_time::{Millis, Timestamp};
 
 use crate::causes::{Cause, Question};
 use crate::reader::{FAILED, Period, Reader, Scope, by};
 use crate::subject::{ENVIRONMENTS, REGION, Slice, Subject, Target};
-use crate::timeline::HOUR_MS;
 use crate::totals::Totals;
 
 /// The number of known service names above which those without requests at present are forgotten.
@@ -31,7 +31,7 @@ pub trait Aggregates: Sync {
     ) -> Result<(), SourceError>;
 
     /// Counts the requests of all services in each step. The period is a whole number of steps.
-    async fn requests(&self, period: Period, step_ms: i64) -> Result<Vec<f64>, SourceError>;
+    async fn requests(&self, period: Period, step: Millis) -> Result<Vec<f64>, SourceError>;
 
     /// Searches the labels that account for a change.
     async fn cause(
@@ -44,14 +44,14 @@ pub trait Aggregates: Sync {
     }
 }
 
-/// A request for `steps` ranges of time, which begin `step_ms` apart.
+/// A request for `steps` ranges of time, which begin `step` apart.
 #[derive(Clone, Copy, Debug)]
 pub struct Query<'a> {
     pub targets: Targets<'a>,
-    pub start_ms: i64,
+    pub start: Timestamp,
     pub steps: usize,
-    pub step_ms: i64,
-    pub range_ms: i64,
+    pub step: Millis,
+    pub range: Millis,
 }
 
 /// The services and calls that a [`Query`] reads.
@@ -79,9 +79,9 @@ pub struct Row<'a> {
 #[derive(Default)]
 pub struct Names {
     callees: Callees,
-    /// The hour, counted from the epoch, for which `callees` was last read in full. The names of
-    /// later pods have been added since.
-    hour: Option<i64>,
+    /// The start of the hour for which `callees` was last read in full. The names of later pods
+    /// have been added since.
+    hour: Option<Timestamp>,
     services: BTreeSet<String>,
 }
 
@@ -150,9 +150,8 @@ impl Aggregates for Reader<'_> {
         Ok(())
     }
 
-    async fn requests(&self, period: Period, step_ms: i64) -> Result<Vec<f64>, SourceError> {
-        let mut found =
-            self.count(&Scope::requests(Family::Spans), by(&[]), period, step_ms).await?;
+    async fn requests(&self, period: Period, step: Millis) -> Result<Vec<f64>, SourceError> {
+        let mut found = self.count(&Scope::requests(Family::Spans), by(&[]), period, step).await?;
         Ok(found.pop().map(|(_, counts)| counts).unwrap_or_default())
     }
 
@@ -186,17 +185,17 @@ impl Reader<'_> {
     async fn read_scope(
         &self,
         scope: &Scope,
-        Query { targets, start_ms, steps, step_ms, range_ms }: Query<'_>,
+        Query { targets, start, steps, step, range }: Query<'_>,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
         let mut labels = vec![&*self.naming.service, &self.naming.status, REGION];
         labels.extend(ENVIRONMENTS);
         if scope.has_calls() {
             labels.extend([&*self.naming.kind, PEER, PEER_KIND]);
         }
-        let start = start_ms + range_ms;
-        let steps = Steps { start, end: start + (steps as i64 - 1) * step_ms, step: step_ms };
+        let first_end = start + range;
+        let steps = Steps { start: first_end, end: first_end + (steps as i64 - 1) * step, step };
         let needs_buckets = !matches!(targets, Targets::One(_));
-        self.histograms(scope, by(&labels), steps, range_ms, needs_buckets).await
+        self.histograms(scope, by(&labels), steps, range, needs_buckets).await
     }
 }
 
@@ -210,8 +209,8 @@ impl Names {
         query: Query<'_>,
     ) -> Result<(), SourceError> {
         let Reader { source, tenant, naming, .. } = *reader;
-        let range = query.start_ms..query.start_ms + query.steps as i64 * query.step_ms;
-        let hour = Some(range.end.div_euclid(HOUR_MS));
+        let range = query.start..query.start + query.steps as i64 * query.step;
+        let hour = Some(range.end.floor(Millis::HOUR));
         let addresses = calls.iter().filter(|series| series.labels.get(PEER_KIND).is_none());
         let addresses: BTreeSet<_> =
             addresses.filter_map(|series| series.labels.get(PEER)).collect();

@@ -10,15 +10,15 @@ use tributary_query::source::{Grouping, SourceError};
 use tributary_query::span_series::VERSION;
 use tributary_query::{HistogramSeries, HistogramSum};
 use tributary_runtime::off_runtime;
+use tributary_time::Millis;
 use ts_rs::TS;
 
-use crate::change::{ChangeKind, STEP_MS};
+use crate::change::{ChangeKind, STEP};
 use crate::reader::{FAILED, Period, Reader, Scope};
 use crate::scan::{self, Found, Label, Row};
 use crate::statistics::Share;
 use crate::subject::Slice;
 use crate::text;
-use crate::timeline::HOUR_MS;
 use crate::totals::Compared;
 
 /// The number of outcomes of failures that are distinguished. All less frequent ones count as one
@@ -31,9 +31,9 @@ const CLEARER: f64 = 1.3;
 pub(crate) const NEARLY_ALL: f64 = 0.8;
 /// The shortest earlier period with which a change is compared. Within the limits, that period is
 /// as long as the change.
-const MIN_EARLIER_MS: i64 = 20 * 60_000;
+const MIN_EARLIER: Millis = Millis::from_mins(20);
 /// The longest earlier period with which a change is compared.
-const MAX_EARLIER_MS: i64 = HOUR_MS;
+const MAX_EARLIER: Millis = Millis::HOUR;
 /// The candidate bounds above which requests count as slow, in tenths of a power of ten
 /// milliseconds. For example, 15 stands for 1.5 ms, 15 ms, 150 ms and so on.
 const ROUND_TENTHS: [f64; 6] = [10.0, 15.0, 20.0, 30.0, 50.0, 70.0];
@@ -118,7 +118,7 @@ async fn count_failures(
     let naming = reader.naming;
     let mut table = Table::new();
     let grouping = Grouping::Without(vec![naming.service.clone()]);
-    for (labels, counts) in reader.count(scope, grouping, period, period.length_ms()).await? {
+    for (labels, counts) in reader.count(scope, grouping, period, period.length()).await? {
         if counts[0] > 0.0 {
             let (own, outcome) = split(&labels, naming);
             let requests = table.entry(own).or_default();
@@ -187,18 +187,18 @@ impl Question {
     /// Compares the period of a change with the time just before it. `totals` say how many of its
     /// spans were seen.
     pub(crate) fn for_change(kind: ChangeKind, mut now: Period, totals: Compared) -> Self {
-        let mut length_ms = now.length_ms().clamp(MIN_EARLIER_MS, MAX_EARLIER_MS);
+        let mut length = now.length().clamp(MIN_EARLIER, MAX_EARLIER);
         let mut seen_share = totals.now.seen_share();
         let kind = if kind == ChangeKind::Stopped { ChangeKind::Traffic } else { kind };
         if kind == ChangeKind::Traffic {
-            length_ms = now.length_ms().min(MAX_EARLIER_MS);
-            now.end_ms = now.start_ms + length_ms;
+            length = now.length().min(MAX_EARLIER);
+            now.end = now.start + length;
         } else if kind == ChangeKind::Failures {
             seen_share = totals.now.seen_share_of_failures();
         }
         // The change may have begun in the step before its first one.
-        let end_ms = now.start_ms - STEP_MS;
-        Question { kind, now, earlier: Period { start_ms: end_ms - length_ms, end_ms }, seen_share }
+        let end = now.start - STEP;
+        Question { kind, now, earlier: Period { start: end - length, end }, seen_share }
     }
 
     /// Searches the labels of a service's requests, and its instances.
@@ -237,7 +237,7 @@ impl Question {
         }
         let read = |period: Period| {
             let grouping = Grouping::Without(vec![reader.naming.service.clone()]);
-            reader.latencies(scope, grouping, period, period.length_ms())
+            reader.latencies(scope, grouping, period, period.length())
         };
         let (now, earlier) = try_join(read(self.now), read(self.earlier)).await?;
         Ok(off_runtime(|| {
@@ -333,10 +333,10 @@ impl Question {
         };
         Cause {
             kind: self.kind,
-            start: self.now.start_ms,
-            end: self.now.end_ms,
-            earlier_start: self.earlier.start_ms,
-            earlier_end: self.earlier.end_ms,
+            start: self.now.start.as_ms(),
+            end: self.now.end.as_ms(),
+            earlier_start: self.earlier.start.as_ms(),
+            earlier_end: self.earlier.end.as_ms(),
             slower_than_ms: None,
             labels: part(&labels, false),
             implied: part(&implied, false),

@@ -1,4 +1,8 @@
+use tributary_time::Timestamp;
+
 use super::*;
+
+const PERIOD: Period = Period { start: Timestamp::EPOCH, end: Timestamp::from_ms(1) };
 
 /// `counts` gives the requests and the failures of each operation and region.
 fn table(version: &str, counts: impl Fn(&str, &str) -> (u32, u32)) -> Table {
@@ -21,8 +25,7 @@ fn table(version: &str, counts: impl Fn(&str, &str) -> (u32, u32)) -> Table {
 }
 
 fn answer(kind: ChangeKind, now: &Table) -> Option<String> {
-    let period = Period { start_ms: 0, end_ms: 1 };
-    let question = Question { kind, now: period, earlier: period, seen_share: 1.0 };
+    let question = Question { kind, now: PERIOD, earlier: PERIOD, seen_share: 1.0 };
     question
         .answer([now, &table("1", |_, _| (3000, 6))], None, &Naming::default())
         .map(|cause| cause.text)
@@ -54,9 +57,8 @@ fn a_small_part_that_has_always_failed_is_no_cause() {
                 if (operation, region) == ("List", "eu") { (300, 100) } else { (90_000, 6) }
             },
         );
-    let period = Period { start_ms: 0, end_ms: 1 };
     let question =
-        Question { kind: ChangeKind::Failures, seen_share: 1.0, now: period, earlier: period };
+        Question { kind: ChangeKind::Failures, seen_share: 1.0, now: PERIOD, earlier: PERIOD };
     assert!(question.answer([&usual, &usual], None, &Naming::default()).is_none());
 }
 
@@ -80,9 +82,8 @@ fn a_version_that_began_at_the_end_of_the_earlier_period_is_a_cause() {
     };
     let mut earlier = broken(20);
     earlier.extend(table("1", |_, _| (3000, 6)));
-    let period = Period { start_ms: 0, end_ms: 1 };
     let question =
-        Question { kind: ChangeKind::Failures, seen_share: 1.0, now: period, earlier: period };
+        Question { kind: ChangeKind::Failures, seen_share: 1.0, now: PERIOD, earlier: PERIOD };
     let cause = question.answer([&broken(3000), &earlier], None, &Naming::default()).unwrap();
     assert_eq!((cause.count, cause.requests), (1500.0, 3000.0));
 }

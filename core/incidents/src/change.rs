@@ -3,13 +3,14 @@
 use std::fmt;
 
 use serde::Serialize;
+use tributary_time::{Millis, Timestamp};
 use ts_rs::TS;
 
 use crate::text;
 use crate::totals::{Compared, LEAST_ADDED_MS, LEAST_FACTOR, Totals};
 
 /// The length of a detection step, and so the resolution of all starts and ends of changes.
-pub const STEP_MS: i64 = 30_000;
+pub const STEP: Millis = Millis::from_secs(30);
 /// The time without a change after which it has ended, if there is enough evidence for that.
 const MIN_CALM_MS: f64 = 90_000.0;
 /// The time without a change after which it has ended, even with little evidence.
@@ -75,13 +76,13 @@ pub(crate) enum Phase {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Change {
     pub(crate) kind: ChangeKind,
-    pub(crate) since_ms: i64,
+    pub(crate) since: Timestamp,
     /// The end of the latest step that had the change.
-    pub(crate) last_ms: i64,
+    pub(crate) last_seen: Timestamp,
     pub(crate) phase: Phase,
     /// The totals since the start of the change, and the usual ones as they were when it was found.
     pub(crate) totals: Compared,
-    /// The totals of the steps after `last_ms`, which did not show the change.
+    /// The totals of the steps after `last_seen`, which did not show the change.
     calm: Totals,
 }
 
@@ -108,8 +109,13 @@ impl ChangeKind {
 }
 
 impl Change {
-    pub(crate) fn new(kind: ChangeKind, since_ms: i64, last_ms: i64, totals: Compared) -> Self {
-        Change { kind, since_ms, last_ms, phase: Phase::Open, totals, calm: Totals::default() }
+    pub(crate) fn new(
+        kind: ChangeKind,
+        since: Timestamp,
+        last_seen: Timestamp,
+        totals: Compared,
+    ) -> Self {
+        Change { kind, since, last_seen, phase: Phase::Open, totals, calm: Totals::default() }
     }
 
     pub(crate) fn is_open(&self) -> bool {
@@ -135,13 +141,13 @@ impl Change {
         }
     }
 
-    /// Adds the step that ends at `end_ms`. The change then goes on, or is closer to its end.
-    pub(crate) fn follow(&mut self, step: Totals, end_ms: i64) {
+    /// Adds the step that ends at `end`. The change then goes on, or is closer to its end.
+    pub(crate) fn follow(&mut self, step: Totals, end: Timestamp) {
         self.calm += step;
         // A service with few requests has steps without any.
         if self.shows_in(self.calm) || (!self.is_of_traffic() && self.shows_in(step)) {
             self.totals.now += std::mem::take(&mut self.calm);
-            self.last_ms = end_ms;
+            self.last_seen = end;
         } else if self.has_been_calm_enough() {
             self.phase = Phase::Ended;
         }

@@ -8,11 +8,12 @@ use serde::Serialize;
 use tributary_model::Family;
 use tributary_query::HistogramSeries;
 use tributary_query::source::SourceError;
+use tributary_time::{Millis, Timestamp};
 use ts_rs::TS;
 
 use crate::aggregates::TotalsReader;
 use crate::causes::{Cause, Question};
-use crate::change::{ChangeKind, STEP_MS};
+use crate::change::{ChangeKind, STEP};
 use crate::incident::{Incident, Record};
 use crate::offset::choose_offset;
 use crate::overview::{changes, read_requests, selected};
@@ -40,22 +41,22 @@ pub fn explain<'a>(
     reader: &'a Reader<'a>,
     service: Option<&'a str>,
     period: Period,
-    given_offset_ms: Option<i64>,
+    given_offset: Option<Millis>,
     records: &'a [Record],
 ) -> BoxFuture<'a, Result<Explanation, SourceError>> {
     let mut incidents = records.iter().map(|record| &record.incident);
     let named = incidents.find(|incident| Some(&*incident.id) == service);
     let service = named.map(|incident| &*incident.service).or(service);
     let period = named.map_or(period, |Incident { since, until, .. }| Period {
-        start_ms: *since,
-        end_ms: until.unwrap_or(period.end_ms).max(since + STEP_MS),
+        start: *since,
+        end: until.unwrap_or(period.end).max(*since + STEP),
     });
     Box::pin(async move {
-        let timeline = Timeline::covering(period, reader.complete_to_ms);
+        let timeline = Timeline::covering(period, reader.complete_to);
         let services: Vec<_> = service.into_iter().collect();
-        let (series, offset_ms) = try_join(
+        let (series, offset) = try_join(
             Box::pin(read_requests(reader, service, timeline)),
-            Box::pin(choose_offset(reader, timeline, given_offset_ms, &services)),
+            Box::pin(choose_offset(reader, timeline, given_offset, &services)),
         )
         .await?;
         let steps = sum_by_step(reader, &series, timeline.steps());
@@ -63,19 +64,19 @@ pub fn explain<'a>(
         let mut records = selected(records, reader, service, period);
         let mut causes = Vec::<Cause>::new();
         if let Some(service) = service {
-            let questions = match (offset_ms, given_offset_ms) {
-                (Some(offset_ms), Some(_)) => {
-                    questions_about_offset(reader, service, period, offset_ms).await?
+            let questions = match (offset, given_offset) {
+                (Some(offset), Some(_)) => {
+                    questions_about_offset(reader, service, period, offset).await?
                 }
                 _ => {
                     let mut questions =
                         questions_about_changes(reader, service, &records, period, total);
-                    questions.extend(questions_about_hidden_failures(timeline, &steps, offset_ms));
+                    questions.extend(questions_about_hidden_failures(timeline, &steps, offset));
                     questions
                 }
             };
             for question in questions {
-                if question.now.length_ms() > 0
+                if question.now.length() > Millis::ZERO
                     && causes.iter().all(|cause| cause.kind != question.kind)
                 {
                     causes.extend(question.ask_service(reader, service, &Slice::default()).await?);
@@ -91,7 +92,12 @@ pub fn explain<'a>(
             });
             incidents = records.iter().map(|record| record.for_service(service)).collect();
         }
-        Ok(Explanation { offset: offset_ms, requests: total.requests, incidents, causes })
+        Ok(Explanation {
+            offset: offset.map(Millis::as_ms),
+            requests: total.requests,
+            incidents,
+            causes,
+        })
     })
 }
 
@@ -106,11 +112,11 @@ fn questions_about_changes(
 ) -> Vec<Question> {
     let own = changes(records, reader, period).remove(&(service.into(), None));
     let questions = own.into_iter().flatten().map(|change| {
-        let mut end_ms = change.until.unwrap_or(i64::MAX).min(period.end_ms);
+        let mut end = change.until.unwrap_or(Timestamp::MAX).min(period.end);
         if matches!(change.kind, ChangeKind::Traffic | ChangeKind::Stopped) {
-            end_ms = end_ms.min(reader.complete_to_ms);
+            end = end.min(reader.complete_to);
         }
-        let now = Period { start_ms: change.since, end_ms };
+        let now = Period { start: change.since, end };
         Question::for_change(change.kind, now, Compared { now: total, usual: total })
     });
     questions.collect()
@@ -121,7 +127,7 @@ fn questions_about_changes(
 fn questions_about_hidden_failures(
     timeline: Timeline,
     steps: &[Totals],
-    offset_ms: Option<i64>,
+    offset: Option<Millis>,
 ) -> Vec<Question> {
     let total: Totals = steps.iter().copied().sum();
     if total.failures <= 0.0 {
@@ -130,13 +136,13 @@ fn questions_about_hidden_failures(
     let has_requests = |step: &Totals| step.requests > 0.0;
     let Some(first) = steps.iter().position(has_requests) else { return Vec::new() };
     let Some(last) = steps.iter().rposition(has_requests) else { return Vec::new() };
-    let end = last + 1;
-    let longest = if offset_ms.is_some() { steps.len() } else { (end - first) / 2 };
+    let end_step = last + 1;
+    let longest = if offset.is_some() { steps.len() } else { (end_step - first) / 2 };
     let question = |length: usize| {
-        let [start_ms, end_ms] =
-            [end.saturating_sub(length), end].map(|step| timeline.time_ms(step));
-        let now = Period { start_ms, end_ms };
-        let earlier = now.earlier_by(offset_ms.unwrap_or(now.length_ms() + timeline.step_ms));
+        let [start, end] =
+            [end_step.saturating_sub(length), end_step].map(|step| timeline.time(step));
+        let now = Period { start, end };
+        let earlier = now.earlier_by(offset.unwrap_or(now.length() + timeline.step));
         Question {
             kind: ChangeKind::Failures,
             now,
@@ -144,7 +150,7 @@ fn questions_about_hidden_failures(
             seen_share: total.seen_share_of_failures(),
         }
     };
-    [(end - first) / 3, longest].map(question).into()
+    [(end_step - first) / 3, longest].map(question).into()
 }
 
 /// The questions about the ways in which a period differs from an earlier one.
@@ -152,19 +158,19 @@ async fn questions_about_offset(
     reader: &Reader<'_>,
     service: &str,
     period: Period,
-    offset_ms: i64,
+    offset: Millis,
 ) -> Result<Vec<Question>, SourceError> {
     let scope = Scope::requests(Family::Spans).with(&reader.naming.service, service);
     let read = async |period: Period| {
         let grouping = by(&[&reader.naming.status]);
-        let series = reader.latencies(&scope, grouping, period, period.length_ms()).await?;
-        Ok::<_, SourceError>(sum_by_step(reader, &series, 1)[0].lasting(period.length_ms()))
+        let series = reader.latencies(&scope, grouping, period, period.length()).await?;
+        Ok::<_, SourceError>(sum_by_step(reader, &series, 1)[0].lasting(period.length()))
     };
-    let earlier = period.earlier_by(offset_ms);
+    let earlier = period.earlier_by(offset);
     let (now, usual) = try_join(read(period), read(earlier)).await?;
     let totals = Compared { now, usual };
     // Numbers of requests can be compared only between periods that have all their data.
-    let is_complete = period.end_ms <= reader.complete_to_ms;
+    let is_complete = period.end <= reader.complete_to;
     let differences = [
         (ChangeKind::Failures, now.failures > 0.0),
         (ChangeKind::Slow, totals.is_slower()),

@@ -5,6 +5,7 @@ use serde::Serialize;
 use tributary_model::{Family, GRID_NS};
 use tributary_query::FineHistogram;
 use tributary_query::source::SourceError;
+use tributary_time::Millis;
 use ts_rs::TS;
 
 use crate::reader::{Period, Reader, Scope, by};
@@ -25,11 +26,11 @@ pub struct Heatmap {
 pub fn heatmap<'a>(
     reader: &'a Reader<'a>,
     period: Period,
-    step_ms: i64,
+    step: Millis,
 ) -> BoxFuture<'a, Result<Heatmap, SourceError>> {
     Box::pin(async move {
         let Some(series) =
-            reader.latencies(&Scope::new(Family::Spans), by(&[]), period, step_ms).await?.pop()
+            reader.latencies(&Scope::new(Family::Spans), by(&[]), period, step).await?.pop()
         else {
             return Ok(Heatmap::default());
         };

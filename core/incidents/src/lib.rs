@@ -36,7 +36,7 @@ mod totals;
 
 pub use aggregates::{Aggregates, Names, Query, Row, Targets};
 pub use causes::{Cause, Question};
-pub use change::{ChangeKind, Impact, STEP_MS};
+pub use change::{ChangeKind, Impact, STEP};
 pub use detection::Gap;
 pub use explanation::{Explanation, explain};
 pub use heatmap::{Heatmap, heatmap};

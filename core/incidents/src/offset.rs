@@ -2,14 +2,14 @@
 
 use tributary_model::Family;
 use tributary_query::source::SourceError;
-use tributary_runtime::DAY_MS;
 use tributary_store::MatchOp;
+use tributary_time::Millis;
 
 use crate::reader::{Reader, Scope, by};
-use crate::timeline::{HOUR_MS, Timeline};
+use crate::timeline::Timeline;
 
 /// The candidate offsets of the earlier period, in order of preference.
-const OFFSETS_MS: [i64; 3] = [7 * DAY_MS, DAY_MS, HOUR_MS];
+const OFFSETS: [Millis; 3] = [Millis::from_days(7), Millis::DAY, Millis::HOUR];
 
 /// Returns the first offset at which the tenant has requests in more than half as many steps as
 /// now. A given offset is ignored only if there are none at all.
@@ -20,13 +20,12 @@ const OFFSETS_MS: [i64; 3] = [7 * DAY_MS, DAY_MS, HOUR_MS];
 pub(crate) async fn choose_offset(
     reader: &Reader<'_>,
     timeline: Timeline,
-    given_ms: Option<i64>,
+    given: Option<Millis>,
     services: &[&str],
-) -> Result<Option<i64>, SourceError> {
-    let usual = OFFSETS_MS
-        .into_iter()
-        .filter(|offset_ms| offset_ms + timeline.step_ms >= timeline.period.length_ms());
-    let candidates = given_ms.map_or(usual.collect(), |given_ms| vec![given_ms]);
+) -> Result<Option<Millis>, SourceError> {
+    let usual =
+        OFFSETS.into_iter().filter(|offset| *offset + timeline.step >= timeline.period.length());
+    let candidates = given.map_or(usual.collect(), |given| vec![given]);
     let mut tenant_scope = Scope::requests(Family::Spans);
     let mut own = (!services.is_empty())
         .then(|| tenant_scope.with_any(&reader.naming.service, MatchOp::Regex, services));
@@ -34,26 +33,28 @@ pub(crate) async fn choose_offset(
     if let Some(own) = own.take_if(|_| needs_label_sets(reader)) {
         tenant_scope = own;
     }
-    let mut steps_now = given_ms.map(|_| 0);
-    for offset_ms in candidates {
+    let mut steps_now = given.map(|_| 0);
+    for offset in candidates {
         if let Some(own) = &own {
-            let steps = steps_with_requests(reader, own, timeline, offset_ms).await?;
+            let steps = steps_with_requests(reader, own, timeline, offset).await?;
             if 2 * steps > steps_now.unwrap_or(timeline.steps()) {
-                return Ok(Some(offset_ms));
+                return Ok(Some(offset));
             }
             // They have requests in nearly all steps now, so those that they lacked then are a gap.
             if steps > 0
-                && 10 * steps_with_requests(reader, own, timeline, 0).await? >= 9 * timeline.steps()
+                && 10 * steps_with_requests(reader, own, timeline, Millis::ZERO).await?
+                    >= 9 * timeline.steps()
             {
                 continue;
             }
         }
-        let steps = steps_with_requests(reader, &tenant_scope, timeline, offset_ms).await?;
+        let steps = steps_with_requests(reader, &tenant_scope, timeline, offset).await?;
         if steps_now.is_none() && steps > 0 && 2 * steps <= timeline.steps() {
-            steps_now = Some(steps_with_requests(reader, &tenant_scope, timeline, 0).await?);
+            steps_now =
+                Some(steps_with_requests(reader, &tenant_scope, timeline, Millis::ZERO).await?);
         }
         if 2 * steps > steps_now.unwrap_or(timeline.steps()) {
-            return Ok(Some(offset_ms));
+            return Ok(Some(offset));
         }
     }
     Ok(None)
@@ -68,9 +69,9 @@ async fn steps_with_requests(
     reader: &Reader<'_>,
     scope: &Scope,
     timeline: Timeline,
-    offset_ms: i64,
+    offset: Millis,
 ) -> Result<usize, SourceError> {
-    let period = timeline.period.earlier_by(offset_ms);
-    let found = reader.count(scope, by(&[]), period, timeline.step_ms).await?;
+    let period = timeline.period.earlier_by(offset);
+    let found = reader.count(scope, by(&[]), period, timeline.step).await?;
     Ok(found.iter().flat_map(|(_, counts)| counts).filter(|count| **count > 0.0).count())
 }

@@ -9,6 +9,7 @@ use tributary_query::source::SourceError;
 use tributary_query::{Callees, HistogramSeries, HistogramSum, Node};
 use tributary_runtime::off_runtime;
 use tributary_store::MatchOp;
+use tributary_time::{Millis, Timestamp};
 use ts_rs::TS;
 
 use crate::aggregates::nodes;
@@ -16,7 +17,7 @@ use crate::change::ChangeKind;
 use crate::incident::{ChangeSummary, Incident, Record};
 use crate::reader::{FAILED, Period, Reader, Scope, by};
 use crate::subject::{ENVIRONMENTS, REGION};
-use crate::timeline::{HOUR_MS, Timeline};
+use crate::timeline::Timeline;
 
 pub struct OverviewRequest<'a> {
     pub period: Period,
@@ -98,7 +99,7 @@ pub fn overview<'a>(
 ) -> BoxFuture<'a, Result<Overview, SourceError>> {
     Box::pin(async move {
         let OverviewRequest { period, service, has_calls, records } = request;
-        let timeline = Timeline::covering(period, reader.complete_to_ms);
+        let timeline = Timeline::covering(period, reader.complete_to);
         let calls = async {
             if has_calls {
                 read_calls(reader, service, timeline.period).await
@@ -158,10 +159,10 @@ pub fn overview<'a>(
                 .collect()
         });
         Ok(Overview {
-            start: timeline.period.start_ms,
-            end: timeline.period.end_ms,
-            step: timeline.step_ms,
-            complete_to: timeline.time_ms(timeline.complete),
+            start: timeline.period.start.as_ms(),
+            end: timeline.period.end.as_ms(),
+            step: timeline.step.as_ms(),
+            complete_to: timeline.time(timeline.complete).as_ms(),
             incidents: records.iter().map(|record| record.incident.clone()).collect(),
             services,
             calls,
@@ -179,15 +180,15 @@ async fn services_before_outages(
     let incidents = records.iter().map(|record| &record.incident);
     let outages: Vec<_> =
         incidents.filter(|incident| incident.kind == ChangeKind::Stopped).collect();
-    let start_ms = outages.iter().map(|outage| outage.since - HOUR_MS).min();
-    let Some(start_ms) = start_ms.filter(|start_ms| *start_ms < period.start_ms) else {
+    let start = outages.iter().map(|outage| outage.since - Millis::HOUR).min();
+    let Some(start) = start.filter(|start| *start < period.start) else {
         return Ok(BTreeSet::new());
     };
     let label = &reader.naming.service;
     let services = outages.iter().flat_map(|outage| &outage.services);
     let scope = Scope::requests(Family::Spans).with_any(label, MatchOp::Regex, services);
-    let before = Period { start_ms, ..period };
-    let counts = reader.count(&scope, by(&[label]), before, before.length_ms()).await?;
+    let before = Period { start, ..period };
+    let counts = reader.count(&scope, by(&[label]), before, before.length()).await?;
     Ok(counts.iter().map(|(labels, _)| reader.service_of(labels)).collect())
 }
 
@@ -219,8 +220,8 @@ pub(crate) fn changes(records: &[&Record], reader: &Reader<'_>, period: Period) 
         let is_alike = |other: &ChangeSummary| {
             other.kind == change.kind
                 && other.overlaps(Period {
-                    start_ms: change.since,
-                    end_ms: change.until.unwrap_or(i64::MAX),
+                    start: change.since,
+                    end: change.until.unwrap_or(Timestamp::MAX),
                 })
         };
         if !own.iter().any(is_alike) {
@@ -239,7 +240,7 @@ pub(crate) async fn read_requests(
     let all_requests = Scope::requests(Family::Spans);
     let scope = all_requests.with_any(&reader.naming.service, MatchOp::Regex, service);
     let grouping = by(&[&reader.naming.service, &reader.naming.status]);
-    reader.total_latencies(&scope, grouping, timeline.period, timeline.step_ms).await
+    reader.total_latencies(&scope, grouping, timeline.period, timeline.step).await
 }
 
 /// Reads all calls, or with a `node` at least those from and to that node.
@@ -251,12 +252,11 @@ async fn read_calls(
     let naming = reader.naming;
     let read = async |scope: Scope| {
         let grouping = by(&[&naming.service, &naming.kind, &naming.status, PEER, PEER_KIND]);
-        reader.total_latencies(&scope, grouping, period, period.length_ms()).await
+        reader.total_latencies(&scope, grouping, period, period.length()).await
     };
     let all_calls = Scope::new(Family::Dependencies);
     let own = all_calls.with_any(&naming.service, MatchOp::Regex, node);
-    let callees =
-        Callees::read(reader.source, reader.tenant, naming, period.start_ms..period.end_ms);
+    let callees = Callees::read(reader.source, reader.tenant, naming, period.start..period.end);
     let (mut calls, callees) = try_join(read(own), callees).await?;
     reader.warn(callees.warnings.clone());
     if let Some(node) = node {

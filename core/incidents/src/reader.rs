@@ -9,16 +9,17 @@ use tributary_query::source::{
 };
 use tributary_query::{FineHistogram, HistogramSeries, Steps};
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
 
 use crate::subject::{ENVIRONMENTS, REGION, Slice};
 
 pub(crate) const FAILED: &str = "STATUS_CODE_ERROR";
 
-/// The times with `start_ms < time <= end_ms`.
+/// The times with `start < time <= end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Period {
-    pub start_ms: i64,
-    pub end_ms: i64,
+    pub start: Timestamp,
+    pub end: Timestamp,
 }
 
 /// Reads the spans of a tenant that some matchers select.
@@ -28,7 +29,7 @@ pub struct Reader<'a> {
     pub naming: &'a Naming,
     pub matchers: Vec<Matcher>,
     /// The completeness time. Later counts are too low, because some edges have not sent them yet.
-    pub complete_to_ms: i64,
+    pub complete_to: Timestamp,
     /// Collects the warnings of all reads.
     pub warnings: Mutex<BTreeSet<String>>,
 }
@@ -44,17 +45,17 @@ pub(crate) struct Scope {
 pub(crate) type Counts = Vec<(Labels, Vec<f64>)>;
 
 impl Period {
-    pub fn length_ms(self) -> i64 {
-        self.end_ms - self.start_ms
+    pub fn length(self) -> Millis {
+        self.end - self.start
     }
 
     /// The evaluation times that divide the period into steps: the end of each step.
-    fn steps(self, step_ms: i64) -> Steps {
-        Steps { start: self.start_ms + step_ms, end: self.end_ms, step: step_ms }
+    fn steps(self, step: Millis) -> Steps {
+        Steps { start: self.start + step, end: self.end, step }
     }
 
-    pub(crate) fn earlier_by(self, offset_ms: i64) -> Period {
-        Period { start_ms: self.start_ms - offset_ms, end_ms: self.end_ms - offset_ms }
+    pub(crate) fn earlier_by(self, offset: Millis) -> Period {
+        Period { start: self.start - offset, end: self.end - offset }
     }
 }
 
@@ -129,13 +130,12 @@ impl Reader<'_> {
         scope: &Scope,
         grouping: Grouping,
         period: Period,
-        step_ms: i64,
+        step: Millis,
     ) -> Result<Counts, SourceError> {
-        let request = self.request(scope, Metric::Calls, grouping, period.steps(step_ms), step_ms);
+        let request = self.request(scope, Metric::Calls, grouping, period.steps(step), step);
         let found = self.source.aggregate(&request).await?;
         self.warn(found.warnings);
-        let rows =
-            found.values.chunks((period.length_ms() / step_ms) as usize).map(<[f64]>::to_vec);
+        let rows = found.values.chunks((period.length() / step) as usize).map(<[f64]>::to_vec);
         Ok(found.labels.into_iter().zip(rows).collect())
     }
 
@@ -145,9 +145,9 @@ impl Reader<'_> {
         scope: &Scope,
         grouping: Grouping,
         period: Period,
-        step_ms: i64,
+        step: Millis,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
-        self.histograms(scope, grouping, period.steps(step_ms), step_ms, true).await
+        self.histograms(scope, grouping, period.steps(step), step, true).await
     }
 
     /// The spans in each step, with the latencies of all steps together.
@@ -156,22 +156,22 @@ impl Reader<'_> {
         scope: &Scope,
         grouping: Grouping,
         period: Period,
-        step_ms: i64,
+        step: Millis,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
-        self.histograms(scope, grouping, period.steps(step_ms), step_ms, false).await
+        self.histograms(scope, grouping, period.steps(step), step, false).await
     }
 
-    /// Reads the histograms of the spans in the `range_ms` before each step. Unless `by_step` is
+    /// Reads the histograms of the spans in the `range` before each step. Unless `by_step` is
     /// set, the buckets are right only for all steps together.
     pub(crate) async fn histograms(
         &self,
         scope: &Scope,
         grouping: Grouping,
         steps: Steps,
-        range_ms: i64,
+        range: Millis,
         by_step: bool,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
-        let request = self.request(scope, Metric::Buckets, grouping, steps, range_ms);
+        let request = self.request(scope, Metric::Buckets, grouping, steps, range);
         let found = self.source.fine_histograms(&request, by_step).await?;
         self.warn(found.warnings);
         Ok(found.series)
@@ -183,7 +183,7 @@ impl Reader<'_> {
         metric: Metric,
         grouping: Grouping,
         steps: Steps,
-        range_ms: i64,
+        range: Millis,
     ) -> AggregateRequest {
         let Naming { service, span_name, kind, status, .. } = self.naming;
         // These labels select requests. In calls, they have other values.
@@ -198,8 +198,8 @@ impl Reader<'_> {
             tenant: self.tenant.clone(),
             matchers,
             steps,
-            offset: 0,
-            function: SampleFunction::Increase { range_ms },
+            offset: Millis::ZERO,
+            function: SampleFunction::Increase { range },
             aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping }),
             only_complete: false,
         }

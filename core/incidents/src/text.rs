@@ -1,7 +1,7 @@
 //! Numbers and lists as people read them.
 
 use tributary_model::{Labels, rfc3339};
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 
 /// The number of names after which a list says how many more there are.
 const MAX_NAMES: usize = 4;
@@ -31,14 +31,14 @@ pub(crate) fn duration(ms: f64) -> String {
     if ms < 999.5 { format!("{} ms", number(ms)) } else { format!("{} s", number(ms / 1000.0)) }
 }
 
-pub(crate) fn date_and_time(time_ms: i64) -> String {
-    let time = rfc3339::format(time_ms);
-    let (date, _) = time.split_once('T').unwrap_or_default();
-    format!("{date} {}", time_of_day(time_ms))
+pub(crate) fn date_and_time(time: Timestamp) -> String {
+    let text = rfc3339::format(time);
+    let (date, _) = text.split_once('T').unwrap_or_default();
+    format!("{date} {}", time_of_day(time))
 }
 
-pub(crate) fn time_of_day(time_ms: i64) -> String {
-    let minutes = time_ms.rem_euclid(DAY_MS) / 60_000;
+pub(crate) fn time_of_day(time: Timestamp) -> String {
+    let minutes = time.offset_in(Millis::DAY) / Millis::MINUTE;
     format!("{:02}:{:02} UTC", minutes / 60, minutes % 60)
 }
 
@@ -70,7 +70,7 @@ mod tests {
             ["0 ms", "0.031 ms", "4 ms", "10 ms", "985 ms", "1 s", "8.2 s", "1,500 s"]
         );
         assert_eq!(
-            [time_of_day(60_000), date_and_time(60_000)],
+            [time_of_day, date_and_time].map(|format| format(Timestamp::from_secs(60))),
             ["00:01 UTC", "1970-01-01 00:01 UTC"]
         );
         assert_eq!(list(&["a", "b", "c"], "services"), "a, b and c");

@@ -3,6 +3,8 @@
 use std::iter::Sum;
 use std::ops::{Add, AddAssign, RangeInclusive, Sub};
 
+use tributary_time::Millis;
+
 use crate::statistics::Share;
 
 /// A change by less than this factor is not reported, unless `SMALL_FACTORS` apply.
@@ -123,8 +125,8 @@ impl Totals {
         self.combine(self, |own, _| own * factor)
     }
 
-    pub(crate) fn lasting(self, duration_ms: i64) -> Self {
-        Totals { duration_ms: duration_ms as f64, ..self }
+    pub(crate) fn lasting(self, duration: Millis) -> Self {
+        Totals { duration_ms: duration.as_ms() as f64, ..self }
     }
 
     /// The mean latency. It is zero without requests, like the other ratios.

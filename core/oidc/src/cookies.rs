@@ -2,6 +2,7 @@
 
 use axum::http::{HeaderMap, HeaderName, header};
 use tributary_http_client::is_https;
+use tributary_time::Millis;
 
 use crate::options::Options;
 
@@ -30,9 +31,9 @@ impl Cookies<'_> {
     }
 
     /// Returns the `Set-Cookie` header for a cookie. A lifetime of zero deletes the cookie.
-    pub(crate) fn set(&self, name: &str, value: &str, lifetime_ms: i64) -> (HeaderName, String) {
+    pub(crate) fn set(&self, name: &str, value: &str, lifetime: Millis) -> (HeaderName, String) {
         let name = self.full_name(name);
-        let seconds = lifetime_ms / 1000;
+        let seconds = lifetime.as_secs();
         let secure = if is_https(&self.0.external_url) { "; Secure" } else { "" };
         let text =
             format!("{name}={value}; Max-Age={seconds}; Path=/; HttpOnly; SameSite=Lax{secure}");

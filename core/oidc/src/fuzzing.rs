@@ -4,6 +4,7 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use oauth2::url::Url;
 use serde_json::json;
 use tributary_access::Cipher;
+use tributary_time::Timestamp;
 
 use crate::cookies::{Cookies, SESSION};
 use crate::options::Options;
@@ -16,12 +17,12 @@ pub fn check(data: &[u8]) {
     let options = &Options { groups_claim: "a.b".into(), ..Options::default() };
     let keys =
         SigningKeys::new(&json!({ "keys": [{ "kty": "RSA", "n": "_".repeat(344), "e": "AQAB" }] }));
-    assert!(keys.verify(text, &["app".into()], options, 0).is_err());
+    assert!(keys.verify(text, &["app".into()], options, Timestamp::EPOCH).is_err());
     assert!(Session::open(text, &Cipher::new("secret")).is_none());
     if let Ok(document) = serde_json::from_slice(data) {
         SigningKeys::new(&document);
         let claims = Claims(document);
-        claims.expires_ms(options);
+        claims.expires(options);
         assert!(claims.user(options).is_err());
     }
     if let Ok(value) = HeaderValue::from_bytes(data) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tributary_access::Role;
 use tributary_http_client::EndpointSettings;
+use tributary_time::Millis;
 
 /// The settings of single sign-on. The section `oidc` of the configuration describes the fields.
 #[derive(Clone, Default)]
@@ -19,7 +20,7 @@ pub struct Options {
     pub groups_claim: String,
     pub groups: BTreeMap<String, Vec<Role>>,
     pub audiences: Vec<String>,
-    pub max_age_ms: i64,
-    pub session_lifetime_ms: i64,
+    pub max_age: Millis,
+    pub session_lifetime: Millis,
     pub endpoint: EndpointSettings,
 }

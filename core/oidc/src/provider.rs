@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use tracing::warn;
 use tributary_http_client::{Endpoint, Request, SettingsError, fill_in, is_https};
 use tributary_runtime::Outcome;
+use tributary_time::Timestamp;
 
 use crate::error::{Result, SignInError};
 use crate::options::Options;
@@ -117,12 +118,12 @@ impl Provider {
         self: &Arc<Self>,
         token: &str,
         audiences: &[String],
-        now_ms: i64,
+        now: Timestamp,
     ) -> Result<Claims> {
         let header = parse_header(token);
         let has_key =
             |keys: &SigningKeys| header.as_ref().is_none_or(|header| keys.find(header).is_some());
-        self.discover(has_key).await?.keys.verify(token, audiences, &self.options, now_ms)
+        self.discover(has_key).await?.keys.verify(token, audiences, &self.options, now)
     }
 
     /// Requests a user's claims from the provider's UserInfo endpoint. Returns `None` if it has no

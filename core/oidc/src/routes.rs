@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tributary_access::{Fingerprint, Role, Scope};
 use tributary_http::Methods::{Get, Post};
 use tributary_http::Routes;
+use tributary_time::Millis;
 
 use crate::cookies::{Cookies, SESSION};
 use crate::error::{Result, SignInError};
@@ -19,7 +20,7 @@ use crate::session::{CodeFlow, Sealed};
 use crate::sign_in::SignIn;
 
 /// The time that a user has to finish signing in at the provider.
-const FLOW_MS: i64 = 600_000;
+const FLOW_LIFETIME: Millis = Millis::from_mins(10);
 /// The maximum length in bytes of the link to which the browser returns after signing in. A longer
 /// one does not fit into the cookie, and leads to the overview instead.
 const MAX_RETURN_BYTES: usize = 2500;
@@ -64,7 +65,7 @@ async fn describe_user(sign_in: &SignIn, headers: &HeaderMap) -> Option<Value> {
     let is_checked = sign_in.check(sealed).await.is_ok();
     let session = sign_in.open(sealed).ok()?;
     let principal = session.principal(options);
-    let is_valid = is_checked && principal.expires_ms > cluster.now_ms();
+    let is_valid = is_checked && principal.expires > cluster.now();
     let roles = if is_valid { principal.roles } else { Vec::new() };
     let tenants = cluster.access().tenant_registry().tenants_of(&roles, Scope::Read);
     Some(json!({
@@ -85,7 +86,7 @@ async fn login(
     let cookie = Cookies(&sign_in.options).set(
         &flow_cookie(&flow.state),
         &flow.seal(&sign_in.cipher()),
-        FLOW_MS,
+        FLOW_LIFETIME,
     );
     Ok(([cookie], Redirect::to(&url)).into_response())
 }
@@ -101,7 +102,7 @@ async fn callback(
     let name = &flow_cookie(&query.state);
     let flow = cookies.get(&headers, name).and_then(|flow| CodeFlow::open(flow, &sign_in.cipher()));
     let is_own =
-        |flow: &CodeFlow| flow.state == query.state && cluster.now_ms() < flow.began_ms + FLOW_MS;
+        |flow: &CodeFlow| flow.state == query.state && cluster.now() < flow.began + FLOW_LIFETIME;
     let Some(flow) = flow.filter(is_own) else {
         return Err(SignInError::Refused(format!(
             "this browser has not begun this sign-in within the last 10 minutes: open {} again",
@@ -113,8 +114,10 @@ async fn callback(
     }
     let view = format!("{}/{}", options.external_url, flow.return_to);
     let session = sign_in.finish_code_flow(flow, query.code).await?.session;
-    let set =
-        [cookies.set(SESSION, &session, options.session_lifetime_ms), cookies.set(name, "", 0)];
+    let set = [
+        cookies.set(SESSION, &session, options.session_lifetime),
+        cookies.set(name, "", Millis::ZERO),
+    ];
     Ok((AppendHeaders(set), Redirect::to(&view)).into_response())
 }
 
@@ -122,7 +125,7 @@ async fn refresh(State(sign_in): State<Configured>, headers: HeaderMap) -> Resul
     let sign_in = sign_in.ok_or_else(SignInError::not_configured)?;
     let cookies = Cookies(&sign_in.options);
     let session = sign_in.refresh(cookies.session(&headers).unwrap_or_default()).await?.session;
-    let cookie = cookies.set(SESSION, &session, sign_in.options.session_lifetime_ms);
+    let cookie = cookies.set(SESSION, &session, sign_in.options.session_lifetime);
     Ok((StatusCode::NO_CONTENT, [cookie]).into_response())
 }
 
@@ -136,7 +139,7 @@ async fn logout(State(sign_in): State<Configured>, headers: HeaderMap) -> Result
         let message = "This browser is signed out, but a copy of its session would still be valid";
         (error.status(), format!("{message}: {error}.\n"))
     });
-    Ok(([cookies.set(SESSION, "", 0)], outcome).into_response())
+    Ok(([cookies.set(SESSION, "", Millis::ZERO)], outcome).into_response())
 }
 
 /// Whether a link is the name of a view with its parameters, such as `service?name=cart`.

@@ -6,6 +6,7 @@ use oauth2::{PkceCodeVerifier, RefreshToken, StandardDeviceAuthorizationResponse
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tributary_access::{Cipher, Fingerprint, Principal};
+use tributary_time::Timestamp;
 
 use crate::options::Options;
 
@@ -23,9 +24,11 @@ pub(crate) struct User {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Session {
     pub(crate) user: User,
-    pub(crate) began_ms: i64,
+    #[serde(rename = "began_ms")]
+    pub(crate) began: Timestamp,
     /// When the provider has last confirmed the user and the groups.
-    pub(crate) checked_ms: i64,
+    #[serde(rename = "checked_ms")]
+    pub(crate) checked: Timestamp,
     pub(crate) refresh_token: Option<RefreshToken>,
 }
 
@@ -36,7 +39,8 @@ pub(crate) struct CodeFlow {
     pub(crate) nonce: String,
     pub(crate) verifier: PkceCodeVerifier,
     pub(crate) return_to: String,
-    pub(crate) began_ms: i64,
+    #[serde(rename = "began_ms")]
+    pub(crate) began: Timestamp,
 }
 
 pub(crate) trait Sealed: Serialize + DeserializeOwned {
@@ -76,22 +80,21 @@ impl User {
 
     /// Returns the user as a principal with the roles of their groups. Its name includes the
     /// subject, since at many providers users can change the rest.
-    pub(crate) fn principal(&self, options: &Options, expires_ms: i64) -> Principal {
+    pub(crate) fn principal(&self, options: &Options, expires: Timestamp) -> Principal {
         let roles = self.groups.iter().filter_map(|group| options.groups.get(group)).flatten();
         let subject = self.subject.escape_debug().to_string();
         let name = format!("user:{} ({subject:.100})", self.name);
-        Principal { name, roles: roles.cloned().collect(), expires_ms }
+        Principal { name, roles: roles.cloned().collect(), expires }
     }
 }
 
 impl Session {
     /// The time after which the session cannot be refreshed.
-    pub(crate) fn ends_ms(&self, options: &Options) -> i64 {
-        self.began_ms + options.session_lifetime_ms
+    pub(crate) fn ends(&self, options: &Options) -> Timestamp {
+        self.began + options.session_lifetime
     }
 
     pub(crate) fn principal(&self, options: &Options) -> Principal {
-        self.user
-            .principal(options, self.ends_ms(options).min(self.checked_ms + options.max_age_ms))
+        self.user.principal(options, self.ends(options).min(self.checked + options.max_age))
     }
 }

@@ -21,6 +21,7 @@ use tributary_identity::NodeIdentity;
 use tributary_metadata::MetadataCommand;
 use tributary_raft::{AuditScope, Cluster};
 use tributary_runtime::{Budget, NamedBudget, Permit};
+use tributary_time::{Millis, Timestamp};
 
 use crate::cookies::Cookies;
 use crate::error::{Result, SignInError};
@@ -52,7 +53,7 @@ pub struct SignedIn {
     pub session: String,
     pub name: String,
     /// The time for which the session gives access without a refresh.
-    pub valid_ms: i64,
+    pub valid: Millis,
 }
 
 /// A sign-in of `ctl`, which the user confirms in a browser.
@@ -125,11 +126,8 @@ impl SignIn {
         let request = client.authorize_url(CsrfToken::new_random).add_scopes(self.scopes());
         let (url, state) =
             request.set_pkce_challenge(challenge).add_extra_param("nonce", &nonce).url();
-        let began_ms = self.cluster.now_ms();
-        Ok((
-            url.into(),
-            CodeFlow { state: state.into_secret(), nonce, verifier, return_to, began_ms },
-        ))
+        let began = self.cluster.now();
+        Ok((url.into(), CodeFlow { state: state.into_secret(), nonce, verifier, return_to, began }))
     }
 
     pub(crate) async fn finish_code_flow(&self, flow: CodeFlow, code: String) -> Result<SignedIn> {
@@ -197,8 +195,8 @@ impl SignIn {
     /// Ends all sessions of a user, and so also the copies of this one.
     pub async fn sign_out(&self, sealed: &str) -> Result<()> {
         let Ok(session) = self.open(sealed) else { return Ok(()) };
-        let now_ms = self.cluster.now_ms().max(session.began_ms);
-        let command = MetadataCommand::SignOut { user: session.user.id(), now_ms };
+        let now = self.cluster.now().max(session.began);
+        let command = MetadataCommand::SignOut { user: session.user.id(), now };
         self.cluster.change(command).await.map_err(SignInError::unavailable)?;
         self.log("user.sign_out", &session.user);
         Ok(())
@@ -225,8 +223,8 @@ impl SignIn {
     /// sign-outs that this core already knows.
     pub(crate) fn open(&self, sealed: &str) -> Result<Session> {
         let lasts = |session: &Session| {
-            self.cluster.now_ms() < session.ends_ms(&self.options)
-                && session.began_ms > self.cluster.metadata().sign_outs.last_ms(session.user.id())
+            self.cluster.now() < session.ends(&self.options)
+                && session.began > self.cluster.metadata().sign_outs.last(session.user.id())
         };
         Session::open(sealed, &self.cipher())
             .filter(lasts)
@@ -249,7 +247,7 @@ impl SignIn {
     }
 
     fn log(&self, action: &str, user: &User) {
-        let actor = user.principal(&self.options, 0).name;
+        let actor = user.principal(&self.options, Timestamp::EPOCH).name;
         info!(actor, address = AuditScope::current_address(), action, "audit");
     }
 
@@ -260,8 +258,8 @@ impl SignIn {
                 "the API accepts no tokens, since oidc.audiences is empty",
             ));
         }
-        let claims = self.provider.verify(token, &options.audiences, self.cluster.now_ms()).await?;
-        Ok(claims.user(options)?.principal(options, claims.expires_ms(options)))
+        let claims = self.provider.verify(token, &options.audiences, self.cluster.now()).await?;
+        Ok(claims.user(options)?.principal(options, claims.expires(options)))
     }
 
     /// Makes a session from the provider's token response. Only the response to a refresh may lack
@@ -273,14 +271,14 @@ impl SignIn {
         earlier: Option<Session>,
     ) -> Result<SignedIn> {
         let options = &self.options;
-        let checked_ms = self.cluster.now_ms();
+        let checked = self.cluster.now();
         let mismatch =
             || SignInError::refused("the provider has sent no ID token for this sign-in");
         let mut subject = earlier.as_ref().map(|session| session.user.subject.clone());
         let mut claims = None;
         if let Some(token) = &tokens.extra_fields().id_token {
             let client = &options.client_id;
-            let id = self.provider.verify(token, slice::from_ref(client), checked_ms).await?;
+            let id = self.provider.verify(token, slice::from_ref(client), checked).await?;
             if nonce.is_some_and(|nonce| id.text("nonce") != nonce)
                 || !["", client].contains(&id.text("azp"))
             {
@@ -294,16 +292,16 @@ impl SignIn {
         }
         let claims = claims.filter(|claims| Some(claims.text("sub")) == subject.as_deref());
         let user = claims.ok_or_else(mismatch)?.user(options)?;
-        let (began_ms, earlier_token) = match earlier {
-            Some(earlier) => (earlier.began_ms, earlier.refresh_token),
+        let (began, earlier_token) = match earlier {
+            Some(earlier) => (earlier.began, earlier.refresh_token),
             None => {
                 self.log("user.sign_in", &user);
                 // The core at which the user has just signed out may have a clock that is ahead.
-                (checked_ms.max(self.cluster.metadata().sign_outs.last_ms(user.id()) + 1), None)
+                (checked.max(self.cluster.metadata().sign_outs.last(user.id()) + Millis::ONE), None)
             }
         };
         let refresh_token = tokens.refresh_token().cloned().or(earlier_token);
-        Ok(self.seal(Session { user, began_ms, checked_ms, refresh_token }))
+        Ok(self.seal(Session { user, began, checked, refresh_token }))
     }
 
     fn seal(&self, session: Session) -> SignedIn {
@@ -311,8 +309,8 @@ impl SignIn {
         if sealed.len() > MAX_SESSION_BYTES && session.refresh_token.is_some() {
             return self.seal(Session { refresh_token: None, ..session });
         }
-        let valid_ms = session.principal(&self.options).expires_ms - session.checked_ms;
-        SignedIn { session: sealed, name: session.user.name, valid_ms }
+        let valid = session.principal(&self.options).expires - session.checked;
+        SignedIn { session: sealed, name: session.user.name, valid }
     }
 
     fn scopes(&self) -> Vec<Scope> {

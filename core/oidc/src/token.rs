@@ -4,6 +4,7 @@ use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{DecodingKey, Header, Validation};
 use serde_json::Value;
+use tributary_time::{Millis, Timestamp};
 
 use crate::error::{Result, SignInError};
 use crate::options::Options;
@@ -14,8 +15,8 @@ const MAX_TOKEN_BYTES: usize = 32 << 10;
 /// The values of the header `typ` in access tokens and ID tokens.
 const TOKEN_TYPES: [&str; 4] = ["jwt", "jose", "at+jwt", "id_token+jwt"];
 const MAX_KEYS: usize = 64;
-/// How far the provider's clock may be ahead of this core's, in seconds.
-const LEEWAY_S: u64 = 60;
+/// How far the provider's clock may be ahead of this core's.
+const LEEWAY: Millis = Millis::MINUTE;
 
 /// The provider's public keys, each with its id.
 pub(crate) struct SigningKeys(Vec<(Option<String>, DecodingKey)>);
@@ -58,7 +59,7 @@ impl SigningKeys {
         token: &str,
         audiences: &[String],
         options: &Options,
-        now_ms: i64,
+        now: Timestamp,
     ) -> Result<Claims> {
         let refused = |problem| SignInError::Refused(format!("the token {problem}"));
         let header = parse_header(token).ok_or_else(|| refused("is not a signed JWT"))?;
@@ -67,7 +68,7 @@ impl SigningKeys {
         validation.set_audience(audiences);
         validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
         validation.validate_nbf = true;
-        validation.leeway = LEEWAY_S;
+        validation.leeway = LEEWAY.to_duration().as_secs();
         let decoded = jsonwebtoken::decode(token, key, &validation).map_err(|error| {
             refused(match error.kind() {
                 ErrorKind::InvalidAudience => "is for an audience that oidc.audiences lacks",
@@ -83,9 +84,9 @@ impl SigningKeys {
             Err(refused("is neither an access token nor an ID token"))
         } else if claims.text("sub").is_empty() {
             Err(refused("names no user"))
-        } else if claims.time_ms("iat") > now_ms + 1000 * LEEWAY_S as i64 {
+        } else if claims.time("iat") > now + LEEWAY {
             Err(refused("is not valid yet"))
-        } else if claims.expires_ms(options) <= now_ms {
+        } else if claims.expires(options) <= now {
             Err(refused("has expired, or is older than oidc.max_age"))
         } else {
             Ok(claims)
@@ -108,8 +109,8 @@ impl Claims {
         self.0[name].as_str().unwrap_or_default()
     }
 
-    pub(crate) fn expires_ms(&self, options: &Options) -> i64 {
-        self.time_ms("exp").min(self.time_ms("iat").saturating_add(options.max_age_ms))
+    pub(crate) fn expires(&self, options: &Options) -> Timestamp {
+        self.time("exp").min(self.time("iat").saturating_add(options.max_age))
     }
 
     /// The claim with the groups. Its name may be a path, such as `realm_access.roles`.
@@ -151,8 +152,8 @@ impl Claims {
         name.unwrap_or(self.text("sub")).chars().map(plain).take(100).collect()
     }
 
-    fn time_ms(&self, name: &str) -> i64 {
-        (1000.0 * self.0[name].as_f64().unwrap_or(0.0)) as i64
+    fn time(&self, name: &str) -> Timestamp {
+        Timestamp::from_ms((1000.0 * self.0[name].as_f64().unwrap_or(0.0)) as i64)
     }
 }
 
@@ -183,10 +184,11 @@ mod tests {
             issuer: "idp".into(),
             groups_claim: "realm.roles".into(),
             groups: ["shop", "ops"].map(|group| (group.into(), Vec::new())).into(),
-            max_age_ms: 900_000,
+            max_age: Millis::from_secs(900),
             ..Options::default()
         };
-        Ok(keys.verify(&token, &["app".into()], options, now * 1000)?.user(options)?.groups)
+        let verified = keys.verify(&token, &["app".into()], options, Timestamp::from_secs(now))?;
+        Ok(verified.user(options)?.groups)
     }
 
     #[test]

@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use tributary_model::{Delta, Family, Group, GroupId, Layout, Naming, Tenant, WindowEnd};
-use tributary_runtime::{DAY_MS, poll_off_runtime};
+use tributary_runtime::poll_off_runtime;
 use tributary_store::{GroupSelector, TimeRange, View, WindowRequest, WindowVisitor};
+use tributary_time::{Millis, Timestamp};
 
 use crate::row::{GroupColumns, Row};
-
-const MINUTE_MS: i64 = 60_000;
 
 pub(crate) struct Day<'a> {
     view: View,
@@ -29,21 +28,21 @@ pub(crate) struct DayCounts {
 }
 
 impl<'a> Day<'a> {
-    /// Finds the groups of the tenant's day that begins at `start_ms`. Returns `None` if the day
+    /// Finds the groups of the tenant's day that begins at `start`. Returns `None` if the day
     /// has expired, or only its hourly rollups are left.
     pub(crate) async fn open(
         view: View,
         tenant: &'a Tenant,
-        start_ms: i64,
+        start: Timestamp,
     ) -> tributary_disk::Result<Option<Self>> {
-        if start_ms < view.cutoffs(tenant).minutes_ms {
+        if start < view.cutoffs(tenant).minutes {
             return Ok(None);
         }
-        let end_ms = start_ms + DAY_MS;
+        let range = TimeRange { from: start, to: start + Millis::DAY };
         let naming = Naming::default();
         let find = async {
             let every_group = GroupSelector::new(&[], &naming);
-            let found = view.find_groups(tenant, &every_group, (start_ms, end_ms)).await?;
+            let found = view.find_groups(tenant, &every_group, range).await?;
             let mut groups: Vec<_> =
                 found.into_iter().map(|(id, group)| (id, Arc::unwrap_or_clone(group))).collect();
             // The other families count the same spans a second time.
@@ -52,12 +51,7 @@ impl<'a> Day<'a> {
             tributary_disk::Result::Ok(groups)
         };
         let groups = poll_off_runtime(find).await?;
-        Ok(Some(Day {
-            view,
-            tenant,
-            range: TimeRange { from_ms: start_ms, to_ms: end_ms },
-            groups,
-        }))
+        Ok(Some(Day { view, tenant, range, groups }))
     }
 
     /// Counts the day's spans. It reads the hourly summaries where there are any, and decodes no
@@ -74,9 +68,9 @@ impl<'a> Day<'a> {
                 range: self.range,
                 sums: false,
                 buckets: false,
-                values_after_ms: i64::MAX,
+                values_after: Timestamp::MAX,
                 counters,
-                cuts_ms: Some(&[]),
+                cuts: Some(&[]),
             };
             poll_off_runtime(self.view.read_windows(self.tenant, &ids, &request, &mut counts))
                 .await?;
@@ -93,9 +87,9 @@ impl<'a> Day<'a> {
             range: self.range,
             sums: true,
             buckets: true,
-            values_after_ms: i64::MIN,
+            values_after: Timestamp::MIN,
             counters: false,
-            cuts_ms: None,
+            cuts: None,
         };
         let ids: Vec<_> = groups.iter().map(|(id, _)| *id).collect();
         let columns = groups.iter().map(|(_, group)| Arc::new(GroupColumns::new(group)));
@@ -124,7 +118,7 @@ struct Minutes {
     groups: Vec<Arc<GroupColumns>>,
     /// The index of the group that is being read.
     group: usize,
-    rows: BTreeMap<(usize, i64), Row>,
+    rows: BTreeMap<(usize, Timestamp), Row>,
 }
 
 impl WindowVisitor for Minutes {
@@ -134,9 +128,9 @@ impl WindowVisitor for Minutes {
 
     fn window(&mut self, layout: &Arc<Layout>, _: WindowEnd, end: WindowEnd, delta: &Delta) {
         if delta.spans > 0 {
-            let minute_ms = (end.0 - 1).div_euclid(MINUTE_MS) * MINUTE_MS;
-            let empty = || Row::new(self.groups[self.group].clone(), minute_ms);
-            self.rows.entry((self.group, minute_ms)).or_insert_with(empty).add(layout, delta);
+            let minute = (end.timestamp() - Millis::ONE).floor(Millis::MINUTE);
+            let empty = || Row::new(self.groups[self.group].clone(), minute);
+            self.rows.entry((self.group, minute)).or_insert_with(empty).add(layout, delta);
         }
     }
 

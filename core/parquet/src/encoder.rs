@@ -87,7 +87,7 @@ impl Encoder {
         self.row_bytes = 0;
         let rows = std::mem::take(&mut self.rows);
         let mut columns = Columns { row_group: self.file.next_row_group()?, rows };
-        columns.plain::<Int64Type>(|row| row.minute_ms)?;
+        columns.plain::<Int64Type>(|row| row.minute.as_ms())?;
         for label in 0..4 {
             columns.plain::<ByteArrayType>(|row| row.group.fixed_labels[label].clone())?;
         }

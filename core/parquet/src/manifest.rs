@@ -6,6 +6,7 @@ use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt, Result};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
+use tributary_time::Timestamp;
 
 use crate::day::DayCounts;
 
@@ -13,11 +14,10 @@ use crate::day::DayCounts;
 /// do not need it. Without it, the files of all retained days are written again.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Manifest {
-    /// The revision of each month whose files were all up to date, by the month's start in
-    /// milliseconds.
-    pub(crate) months: BTreeMap<i64, (u64, u64)>,
-    /// The counts from which each day's file was written, by the day's start in milliseconds.
-    pub(crate) days: BTreeMap<i64, DayCounts>,
+    /// The revision of each month whose files were all up to date, by the month's start.
+    pub(crate) months: BTreeMap<Timestamp, (u64, u64)>,
+    /// The counts from which each day's file was written, by the day's start.
+    pub(crate) days: BTreeMap<Timestamp, DayCounts>,
 }
 
 impl Manifest {
@@ -37,8 +37,8 @@ impl Manifest {
         bucket.put(path, json.into()).await.map(drop)
     }
 
-    pub(crate) fn forget_days_before(&mut self, time_ms: i64) {
-        self.days = self.days.split_off(&time_ms);
+    pub(crate) fn forget_days_before(&mut self, time: Timestamp) {
+        self.days = self.days.split_off(&time);
     }
 }
 
@@ -50,7 +50,7 @@ mod tests {
     fn the_encoding_does_not_change() {
         let text = r#"{"months":{"0":[1,2]},"days":{"86400000":{"visible":3,"deleted":4}}}"#;
         let decoded: Manifest = serde_json::from_str(text).unwrap();
-        assert_eq!(decoded.days[&86_400_000].visible, 3);
+        assert_eq!(decoded.days[&Timestamp::from_ms(86_400_000)].visible, 3);
         assert_eq!(serde_json::to_string(&decoded).unwrap(), text);
     }
 }

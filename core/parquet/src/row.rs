@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use parquet::data_type::ByteArray;
 use tributary_model::{Delta, Family, Group, Layout, Naming, StatusCode};
+use tributary_time::Timestamp;
 
 /// One row of the export: the spans of one group in one minute. The numbers are in the units of a
 /// [`Delta`], so that they are rounded only once, when they are encoded.
 pub(crate) struct Row {
     pub(crate) group: Arc<GroupColumns>,
     /// The start of the minute.
-    pub(crate) minute_ms: i64,
+    pub(crate) minute: Timestamp,
     pub(crate) count: u64,
     pub(crate) spans: u64,
     pub(crate) sum: u128,
@@ -38,8 +39,8 @@ pub(crate) struct GroupColumns {
 }
 
 impl Row {
-    pub(crate) fn new(group: Arc<GroupColumns>, minute_ms: i64) -> Self {
-        Row { group, minute_ms, count: 0, spans: 0, sum: 0, buckets: Vec::new() }
+    pub(crate) fn new(group: Arc<GroupColumns>, minute: Timestamp) -> Self {
+        Row { group, minute, count: 0, spans: 0, sum: 0, buckets: Vec::new() }
     }
 
     /// Adds a window. Buckets are identified by their bounds, since the windows of a minute may

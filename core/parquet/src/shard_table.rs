@@ -6,8 +6,9 @@ use object_store::path::Path;
 use tributary_model::Tenant;
 use tributary_proto::ShardId;
 use tributary_raft::Cluster;
-use tributary_runtime::{DAY_MS, off_runtime};
+use tributary_runtime::off_runtime;
 use tributary_store::{TimeRange, View, date};
+use tributary_time::{Millis, Timestamp};
 
 use crate::day::{Day, DayCounts};
 use crate::encoder::Encoder;
@@ -47,14 +48,15 @@ impl ShardTable<'_> {
         let path = Path::from(format!("_manifests/{tenant}/shard-{:02}.json", self.shard.0));
         let mut manifest = Manifest::load(bucket, &path).await?;
         let months = self.view()?.month_revisions(tenant);
-        for (TimeRange { from_ms, to_ms }, revision) in months {
-            if manifest.months.insert(from_ms, revision) == Some(revision) {
+        for (TimeRange { from, to }, revision) in months {
+            if manifest.months.insert(from, revision) == Some(revision) {
                 continue;
             }
-            for start_ms in (from_ms..to_ms).step_by(DAY_MS as usize) {
-                self.update_day(tenant, start_ms, &mut manifest).await?;
+            let day_starts = (0..).map(|days| from + Millis::from_days(days));
+            for start in day_starts.take_while(|start| *start < to) {
+                self.update_day(tenant, start, &mut manifest).await?;
             }
-            manifest.forget_days_before(self.view()?.cutoffs(tenant).minutes_ms);
+            manifest.forget_days_before(self.view()?.cutoffs(tenant).minutes);
             manifest.save(bucket, &path).await?;
         }
         Ok(())
@@ -63,18 +65,16 @@ impl ShardTable<'_> {
     async fn update_day(
         &self,
         tenant: &Tenant,
-        start_ms: i64,
+        start: Timestamp,
         manifest: &mut Manifest,
     ) -> Result<(), ExportError> {
         // Each day gets a new view, so that none keeps old data in memory and on disk for long.
-        let Some(day) = Day::open(self.view()?, tenant, start_ms).await? else { return Ok(()) };
+        let Some(day) = Day::open(self.view()?, tenant, start).await? else { return Ok(()) };
         let counts = day.counts().await?;
-        if counts == DayCounts::default() || manifest.days.insert(start_ms, counts) == Some(counts)
-        {
+        if counts == DayCounts::default() || manifest.days.insert(start, counts) == Some(counts) {
             return Ok(());
         }
-        let path =
-            format!("tenant={tenant}/day={}/shard-{:02}.parquet", date(start_ms), self.shard.0);
+        let path = format!("tenant={tenant}/day={}/shard-{:02}.parquet", date(start), self.shard.0);
         if counts.visible > 0 {
             return self.write(&day, path.into()).await;
         }

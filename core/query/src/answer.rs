@@ -1,9 +1,9 @@
 //! The result of a query.
 
 use tributary_model::{Labels, Point, SampleValue};
+use tributary_time::Timestamp;
 
 use crate::shared_histogram::SharedHistogram;
-use crate::source::TimeMs;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct QueryResult {
@@ -28,8 +28,8 @@ pub struct SampleCounts {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    Scalar(TimeMs, f64),
-    String(TimeMs, String),
+    Scalar(Timestamp, f64),
+    String(Timestamp, String),
     /// An instant vector. It is sorted by labels, or by value after `sort`, `topk` and the like.
     Vector(Vec<Sample>),
     /// A range vector, sorted by labels. Each series has at least one point.
@@ -41,7 +41,7 @@ pub struct Sample {
     pub labels: Labels,
     /// The sample's timestamp. In the result of a query it is the evaluation time, even if the
     /// value is that of an earlier sample.
-    pub time: TimeMs,
+    pub time: Timestamp,
     /// The value, which is NaN if there is a histogram.
     pub value: f64,
     pub histogram: Option<SharedHistogram>,
@@ -50,13 +50,13 @@ pub struct Sample {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RangeSeries {
     pub labels: Labels,
-    pub points: Vec<(TimeMs, f64)>,
+    pub points: Vec<(Timestamp, f64)>,
     /// The samples that are native histograms.
-    pub histograms: Vec<(TimeMs, SharedHistogram)>,
+    pub histograms: Vec<(Timestamp, SharedHistogram)>,
 }
 
 impl Sample {
-    pub fn float(labels: Labels, time: TimeMs, value: f64) -> Self {
+    pub fn float(labels: Labels, time: Timestamp, value: f64) -> Self {
         Sample { labels, time, value, histogram: None }
     }
 
@@ -78,7 +78,12 @@ impl RangeSeries {
     }
 
     #[inline]
-    pub(crate) fn push(&mut self, time: TimeMs, value: f64, histogram: Option<&SharedHistogram>) {
+    pub(crate) fn push(
+        &mut self,
+        time: Timestamp,
+        value: f64,
+        histogram: Option<&SharedHistogram>,
+    ) {
         match histogram {
             Some(histogram) => self.histograms.push((time, histogram.clone())),
             None => self.points.push((time, value)),

@@ -15,6 +15,7 @@ use tracing::debug_span;
 use tributary_model::Tenant;
 use tributary_runtime::{Permit, Share};
 use tributary_store::Matcher;
+use tributary_time::{Millis, Timestamp};
 
 use crate::annotations::Annotations;
 use crate::answer::{QueryResult, RangeSeries, Sample, Value};
@@ -30,8 +31,8 @@ use crate::options::Options;
 use crate::parse::parse;
 use crate::plan::{KeptFirst, Op, Plan, PlanStep, Root, Scan, compile};
 use crate::report::TARGET;
-use crate::source::{Grouping, MAX_HOLD_MS, Selection, Series, SeriesSource, TimeMs};
-use crate::steps::Steps;
+use crate::source::{Grouping, MAX_HOLD, Selection, Series, SeriesSource};
+use crate::steps::{MAX_DISTANCE, Steps};
 
 /// Options that a client may set for one query.
 #[derive(Clone, Copy, Debug, Default)]
@@ -83,7 +84,7 @@ impl Engine {
         source: &'a dyn SeriesSource,
         tenant: &'a Tenant,
         query: &'a str,
-        time: TimeMs,
+        time: Timestamp,
         params: &'a Params,
     ) -> BoxFuture<'a, Result<QueryResult, Error>> {
         self.instant_parsed(source, tenant, query, None, time, params)
@@ -96,7 +97,7 @@ impl Engine {
         tenant: &'a Tenant,
         query: &'a str,
         parsed: Option<&'a ParsedQuery>,
-        time: TimeMs,
+        time: Timestamp,
         params: &'a Params,
     ) -> BoxFuture<'a, Result<QueryResult, Error>> {
         Box::pin(async move {
@@ -179,11 +180,11 @@ impl Engine {
         source: &'a dyn SeriesSource,
         tenant: &'a Tenant,
         matchers: Vec<Matcher>,
-        time: TimeMs,
+        time: Timestamp,
     ) -> BoxFuture<'a, Result<Vec<Sample>, Error>> {
         Box::pin(async move {
             let lookback = millis(self.options.lookback);
-            let start = time - lookback - MAX_HOLD_MS;
+            let start = time - lookback - MAX_HOLD;
             let selection = Selection { tenant: tenant.clone(), matchers, start, end: time };
             let found = source.select(&selection).await?.series;
             let meter = Meter::new(self.options.max_samples, self.options.memory.clone());
@@ -379,7 +380,7 @@ fn raw_samples(program: &[Instruction], meter: &Meter) -> Result<Vec<RangeSeries
     Ok(matrix)
 }
 
-fn vector(frame: Frame, time: TimeMs, sorted_by: Option<&(KeptFirst, Grouping)>) -> Vec<Sample> {
+fn vector(frame: Frame, time: Timestamp, sorted_by: Option<&(KeptFirst, Grouping)>) -> Vec<Sample> {
     let Frame { labels, columns } = frame;
     let cells = labels.into_iter().enumerate();
     let mut samples: Vec<Sample> = cells
@@ -403,10 +404,10 @@ fn vector(frame: Frame, time: TimeMs, sorted_by: Option<&(KeptFirst, Grouping)>)
 fn series(
     frame: &Frame,
     steps: Steps,
-    complete_to: Option<TimeMs>,
+    complete_to: Option<Timestamp>,
     memory: &MemoryCheck,
 ) -> Result<Vec<Series>, Error> {
-    let all_times: Arc<[TimeMs]> = steps.iter().collect();
+    let all_times: Arc<[Timestamp]> = steps.iter().collect();
     let mut series = Vec::new();
     for (row, labels) in frame.labels.iter().enumerate() {
         let (values, present) = frame.columns.row(row);
@@ -444,8 +445,8 @@ fn matrix(frame: &Frame, steps: Steps, memory: &MemoryCheck) -> Result<Vec<Range
     Ok(series)
 }
 
-fn millis(duration: Duration) -> TimeMs {
-    TimeMs::try_from(duration.as_millis()).unwrap_or(TimeMs::MAX / 1_000)
+fn millis(duration: Duration) -> Millis {
+    i64::try_from(duration.as_millis()).map_or(MAX_DISTANCE, Millis::from_ms)
 }
 
 #[cfg(test)]
@@ -459,7 +460,7 @@ mod tests {
         is_send(|source| async move {
             let engine = Engine::default();
             let tenant = Tenant::default();
-            engine.instant(source, &tenant, "up", 0, &Params::default()).await
+            engine.instant(source, &tenant, "up", Timestamp::EPOCH, &Params::default()).await
         });
     }
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use tracing::{Instrument, debug_span};
 use tributary_model::{Labels, Tenant};
+use tributary_time::{Millis, Timestamp};
 
 use crate::annotations::Annotations;
 use crate::error::Error;
@@ -18,7 +19,7 @@ use crate::holds::Holds;
 use crate::plan::{Matching, Op, RangeFunction, Scan, SetOp};
 use crate::report::TARGET;
 use crate::scan::{Output, ScanRequest, ScanResult, Stage};
-use crate::source::{AggregateOp, AggregatedSeries, Aggregation, Series, SeriesSource, TimeMs};
+use crate::source::{AggregateOp, AggregatedSeries, Aggregation, Series, SeriesSource};
 use crate::steps::Steps;
 
 pub(crate) struct Fetcher<'a> {
@@ -28,7 +29,7 @@ pub(crate) struct Fetcher<'a> {
     pub(crate) holds: &'a Holds,
     pub(crate) scan: &'a Scan,
     pub(crate) steps: Steps,
-    pub(crate) lookback: TimeMs,
+    pub(crate) lookback: Millis,
     /// Whether evaluation times are moved back to complete data.
     pub(crate) only_complete: bool,
     pub(crate) notes: Annotations,
@@ -132,7 +133,7 @@ impl Fetcher<'_> {
         self.meter.take_read(samples.series.iter().map(Series::size).sum())?;
         let mut samples = prepare(samples.series, !self.only_complete, &mut self.notes)?;
         for complete_to in samples.iter_mut().filter_map(|series| series.complete_to.as_mut()) {
-            *complete_to = request.options.held_at.unwrap_or(TimeMs::MAX).min(*complete_to);
+            *complete_to = request.options.held_at.unwrap_or(Timestamp::MAX).min(*complete_to);
         }
         let is_aggregated =
             |part: &AggregatedSeries| request.aggregation.is_some() && part.stage != Stage::Series;
@@ -146,7 +147,7 @@ impl Fetcher<'_> {
         }
         let mut ranges = SelectorRanges::for_scan(self.scan, self.steps, self.lookback);
         // A range selector alone shows the samples as they are.
-        if self.scan.range_ms.is_none() || request.function.is_some() {
+        if self.scan.range.is_none() || request.function.is_some() {
             ranges.cutoffs = cutoffs;
         }
         let function = request.function;

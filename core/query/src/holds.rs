@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::try_join_all;
 use parking_lot::Mutex;
 use tributary_model::Tenant;
+use tributary_time::{Millis, Timestamp};
 
 use crate::plan::{Plan, Scan};
-use crate::source::{Selection, SeriesSource, SourceError, TimeMs};
+use crate::source::{Selection, SeriesSource, SourceError};
 
 /// The most selectors whose completeness times are requested concurrently. Each may take a request
 /// to every other core.
@@ -20,7 +21,7 @@ const SELECTORS_AT_ONCE: usize = 8;
 #[derive(Default)]
 pub(crate) struct Holds {
     /// The completeness time of each scan, by its number.
-    complete_to: BTreeMap<usize, TimeMs>,
+    complete_to: BTreeMap<usize, Timestamp>,
     /// The scans that have found deltas. Stored samples are never moved back.
     with_deltas: Mutex<BTreeSet<usize>>,
 }
@@ -32,10 +33,10 @@ impl Holds {
         plan: &Plan,
         source: &dyn SeriesSource,
         tenant: &Tenant,
-        time: TimeMs,
+        time: Timestamp,
     ) -> Result<Self, SourceError> {
         let mut holds = Holds::default();
-        if plan.scans.iter().all(|scan| scan.offset <= 0 && scan.subquery.is_none()) {
+        if plan.scans.iter().all(|scan| scan.offset <= Millis::ZERO && scan.subquery.is_none()) {
             return Ok(holds);
         }
         let mut by_selector = Vec::<Vec<&Scan>>::new();
@@ -67,21 +68,21 @@ impl Holds {
     }
 
     /// The time at which the ranges of a scan end while its evaluation times are moved back.
-    pub(crate) fn held_at(&self, scan: &Scan) -> Option<TimeMs> {
+    pub(crate) fn held_at(&self, scan: &Scan) -> Option<Timestamp> {
         self.earliest(scan, |_| true)
     }
 
     /// The time at which the ranges of an evaluated subquery end while they are moved back. `None` if
     /// it has read only stored samples.
-    pub(crate) fn deltas_held_at(&self, scan: &Scan) -> Option<TimeMs> {
+    pub(crate) fn deltas_held_at(&self, scan: &Scan) -> Option<Timestamp> {
         let with_deltas = self.with_deltas.lock();
         self.earliest(scan, |leaf| with_deltas.contains(&leaf.number))
     }
 
-    fn earliest(&self, scan: &Scan, counts: impl Fn(&Scan) -> bool) -> Option<TimeMs> {
+    fn earliest(&self, scan: &Scan, counts: impl Fn(&Scan) -> bool) -> Option<Timestamp> {
         let leaves = scan.subquery.as_ref().map_or(vec![scan], |subquery| subquery.plan.leaves());
         let times = leaves.into_iter().filter(|leaf| counts(leaf));
         let complete_to = times.filter_map(|leaf| self.complete_to.get(&leaf.number)).min()?;
-        Some(complete_to.saturating_sub(scan.offset.max(0)))
+        Some(complete_to.saturating_sub(scan.offset.max(Millis::ZERO)))
     }
 }

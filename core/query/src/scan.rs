@@ -6,14 +6,15 @@
 
 use tributary_model::{Labels, Tenant};
 use tributary_store::{Matcher, RetentionCutoffs};
+use tributary_time::{Millis, Timestamp};
 
 use crate::fine::{HistogramSeries, Statistic};
 use crate::plan::{KeptFirst, RangeFunction};
 use crate::source::{
-    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, MAX_HOLD_MS, SampleFunction,
+    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, MAX_HOLD, SampleFunction,
     Selection, Series, SeriesSet,
 };
-use crate::steps::{Steps, TimeMs};
+use crate::steps::Steps;
 
 #[derive(Clone, Debug)]
 pub struct ScanRequest {
@@ -21,9 +22,9 @@ pub struct ScanRequest {
     pub matchers: Vec<Matcher>,
     pub(crate) steps: Steps,
     /// How far the evaluation times are moved back.
-    pub(crate) offset: TimeMs,
+    pub(crate) offset: Millis,
     /// The length of the selector's range, or the lookback of an instant selector.
-    pub(crate) range_ms: TimeMs,
+    pub(crate) range: Millis,
     /// The function to apply to the samples of each range. `None` stands for the latest sample, or
     /// for the samples themselves.
     pub(crate) function: Option<RangeFunction>,
@@ -49,7 +50,7 @@ pub(crate) struct ScanOptions {
     pub(crate) only_complete: bool,
     /// The latest time up to which deltas count as complete, so that all scans of a query move back
     /// alike. `None` sets no such limit.
-    pub(crate) held_at: Option<TimeMs>,
+    pub(crate) held_at: Option<Timestamp>,
 }
 
 /// The form in which a scan needs the results that are computed from deltas.
@@ -107,11 +108,11 @@ pub struct ScanResult {
 impl ScanRequest {
     /// The samples that the request reads.
     pub fn selection(&self) -> Selection {
-        let hold = if self.options.only_complete { MAX_HOLD_MS } else { 0 };
+        let hold = if self.options.only_complete { MAX_HOLD } else { Millis::ZERO };
         Selection {
             tenant: self.tenant.clone(),
             matchers: self.matchers.clone(),
-            start: self.steps.start - self.offset - self.range_ms - hold,
+            start: self.steps.start - self.offset - self.range - hold,
             end: self.steps.last() - self.offset,
         }
     }
@@ -141,12 +142,12 @@ impl ScanRequest {
     /// Returns the part of this request that concerns deltas, or `None` if the source does not have
     /// to compute their function.
     pub(crate) fn for_deltas(&self) -> Option<AggregateRequest> {
-        let ScanRequest { steps, offset, range_ms, options, .. } = *self;
+        let ScanRequest { steps, offset, range, options, .. } = *self;
         let function = match self.function {
             _ if !options.computes_deltas => return None,
-            None => SampleFunction::Latest { lookback_ms: range_ms },
-            Some(RangeFunction::Rate) => SampleFunction::Rate { range_ms },
-            Some(RangeFunction::Increase) => SampleFunction::Increase { range_ms },
+            None => SampleFunction::Latest { lookback: range },
+            Some(RangeFunction::Rate) => SampleFunction::Rate { range },
+            Some(RangeFunction::Increase) => SampleFunction::Increase { range },
             Some(_) => return None,
         };
         Some(AggregateRequest {
@@ -178,8 +179,8 @@ impl ScanResult {
         self.rows.extend(other.rows);
         self.histograms.extend(other.histograms);
         self.statistics.extend(other.statistics);
-        self.cutoffs.raw_ms = self.cutoffs.raw_ms.max(other.cutoffs.raw_ms);
-        self.cutoffs.minutes_ms = self.cutoffs.minutes_ms.max(other.cutoffs.minutes_ms);
+        self.cutoffs.raw = self.cutoffs.raw.max(other.cutoffs.raw);
+        self.cutoffs.minutes = self.cutoffs.minutes.max(other.cutoffs.minutes);
         self.has_rows_of_deltas |= other.has_rows_of_deltas;
     }
 

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tributary_model::{Labels, METRIC_NAME, Tenant};
 use tributary_store::{Listing, ListingSubject, Matcher};
+use tributary_time::Timestamp;
 
 use crate::source::{
     Aggregation, ExemplarSet, Grouping, LabelsRequest, ListedLabels, ScanRequest, ScanResult,
-    Selection, SeriesSet, SeriesSource, SourceError, TimeMs,
+    Selection, SeriesSet, SeriesSource, SourceError,
 };
 
 const TENANT: &str = "__tenant_id__";
@@ -60,7 +61,7 @@ impl SeriesSource for SeveralTenants {
         Ok(union)
     }
 
-    async fn complete_to(&self, selection: &Selection) -> Result<Option<TimeMs>, SourceError> {
+    async fn complete_to(&self, selection: &Selection) -> Result<Option<Timestamp>, SourceError> {
         let mut times = Vec::new();
         for own in self.selections(selection) {
             times.extend(self.source.complete_to(&own).await?);

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tributary_model::{Exemplar, Labels, METRIC_NAME, Point, SampleExemplar, SampleValue, Tenant};
 use tributary_store::{Listing, ListingSubject, Matcher};
+use tributary_time::{Millis, Timestamp};
 
 pub use crate::error::SourceError;
 use crate::eval::KeyOf;
@@ -23,7 +24,6 @@ use crate::native_column::NativeColumn;
 pub use crate::scan::{ScanRequest, ScanResult, Stage};
 use crate::shared_histogram::SharedHistogram;
 use crate::steps::Steps;
-pub use crate::steps::TimeMs;
 
 /// The data that one vector or matrix selector of a query needs.
 #[derive(Clone, Debug)]
@@ -32,8 +32,8 @@ pub struct Selection {
     /// Matchers on the labels. A series must satisfy all of them.
     pub matchers: Vec<Matcher>,
     /// The start of the time range of the samples, which is excluded: `start < timestamp <= end`.
-    pub start: TimeMs,
-    pub end: TimeMs,
+    pub start: Timestamp,
+    pub end: Timestamp,
 }
 
 /// A request for what a query computes from the series of one selector: a function of the samples
@@ -44,7 +44,7 @@ pub struct AggregateRequest {
     pub matchers: Vec<Matcher>,
     pub steps: Steps,
     /// How far the evaluation times are moved back.
-    pub offset: TimeMs,
+    pub offset: Millis,
     pub function: SampleFunction,
     /// The aggregation over the series. With `None`, the result has a row for each series.
     pub aggregation: Option<Aggregation>,
@@ -55,11 +55,11 @@ pub struct AggregateRequest {
 impl AggregateRequest {
     /// The data that the request reads.
     pub fn selection(&self) -> Selection {
-        let hold = if self.only_complete { MAX_HOLD_MS } else { 0 };
+        let hold = if self.only_complete { MAX_HOLD } else { Millis::ZERO };
         Selection {
             tenant: self.tenant.clone(),
             matchers: self.matchers.clone(),
-            start: self.steps.start - self.offset - self.function.range_ms() - hold,
+            start: self.steps.start - self.offset - self.function.range() - hold,
             end: self.steps.last() - self.offset,
         }
     }
@@ -68,18 +68,18 @@ impl AggregateRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SampleFunction {
     /// The latest sample.
-    Latest { lookback_ms: TimeMs },
+    Latest { lookback: Millis },
     /// The sum of the deltas whose windows lie in the range.
-    Increase { range_ms: TimeMs },
+    Increase { range: Millis },
     /// The increase per second.
-    Rate { range_ms: TimeMs },
+    Rate { range: Millis },
 }
 
 impl SampleFunction {
-    pub(crate) fn range_ms(self) -> TimeMs {
+    pub(crate) fn range(self) -> Millis {
         match self {
-            SampleFunction::Latest { lookback_ms } => lookback_ms,
-            SampleFunction::Increase { range_ms } | SampleFunction::Rate { range_ms } => range_ms,
+            SampleFunction::Latest { lookback } => lookback,
+            SampleFunction::Increase { range } | SampleFunction::Rate { range } => range,
         }
     }
 
@@ -197,15 +197,15 @@ impl AggregatedSeries {
 pub struct Series {
     pub labels: Labels,
     /// Timestamps, strictly ascending. Series of one group share them.
-    pub times: Arc<[TimeMs]>,
+    pub times: Arc<[Timestamp]>,
     /// One value for each timestamp.
     pub values: Vec<f64>,
     pub natives: NativeColumn,
     /// The time up to which the series is complete, for span metrics. The engine evaluates such a
-    /// series as of `min(t, complete_to)`, at most [`MAX_HOLD_MS`] earlier than `t`, so that graphs
+    /// series as of `min(t, complete_to)`, at most [`MAX_HOLD`] earlier than `t`, so that graphs
     /// do not drop at their right end while windows are still open. `None` for stored samples,
     /// which are used as they are.
-    pub complete_to: Option<TimeMs>,
+    pub complete_to: Option<Timestamp>,
 }
 
 impl Series {
@@ -256,8 +256,8 @@ impl Series {
     }
 }
 
-/// How far an evaluation time may be moved back to reach complete data, in milliseconds.
-pub const MAX_HOLD_MS: TimeMs = 60_000;
+/// How far an evaluation time may be moved back to reach complete data.
+pub const MAX_HOLD: Millis = Millis::MINUTE;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SeriesSet {
@@ -285,7 +285,7 @@ pub struct SeriesExemplars {
     /// The unit of the exemplars' values, in nanoseconds.
     pub unit_ns: u64,
     /// The exemplars of a stored series, ascending by time.
-    pub sample_exemplars: Vec<(TimeMs, SampleExemplar)>,
+    pub sample_exemplars: Vec<(Timestamp, SampleExemplar)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -322,7 +322,7 @@ pub trait SeriesSource: Send + Sync {
     }
 
     /// The time up to which the selected deltas are complete, if the source has deltas.
-    async fn complete_to(&self, _selection: &Selection) -> Result<Option<TimeMs>, SourceError> {
+    async fn complete_to(&self, _selection: &Selection) -> Result<Option<Timestamp>, SourceError> {
         Ok(None)
     }
 

@@ -1,30 +1,39 @@
 //! The evaluation times of a query: `start`, `start + step`, … up to `end`.
 
+use tributary_time::{Millis, Timestamp};
+
 use crate::error::Error;
 
-/// Milliseconds since the epoch.
-pub type TimeMs = i64;
-
-/// The latest evaluation time, in milliseconds. Beyond it, subtracting ranges could overflow.
-pub(crate) const MAX_TIME_MS: TimeMs = i64::MAX / 1_000;
+/// The greatest distance of an evaluation time from the epoch. Beyond it, subtracting ranges could
+/// overflow.
+pub(crate) const MAX_DISTANCE: Millis = Millis::from_ms(i64::MAX / 1_000);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Steps {
-    pub start: TimeMs,
-    pub end: TimeMs,
-    /// The interval between two evaluation times, in milliseconds.
-    pub step: TimeMs,
+    pub start: Timestamp,
+    pub end: Timestamp,
+    /// The interval between two evaluation times.
+    pub step: Millis,
 }
 
 impl Steps {
     /// The one evaluation time of an instant query.
-    pub fn instant(time: TimeMs) -> Self {
-        Steps { start: time, end: time, step: 1 }
+    pub fn instant(time: Timestamp) -> Self {
+        Steps { start: time, end: time, step: Millis::ONE }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn from_ms(start_ms: i64, end_ms: i64, step_ms: i64) -> Self {
+        Steps {
+            start: Timestamp::from_ms(start_ms),
+            end: Timestamp::from_ms(end_ms),
+            step: Millis::from_ms(step_ms),
+        }
     }
 
     /// Rejects invalid times, and ranges of more than `max_points` steps.
     pub(crate) fn check(&self, max_points: usize) -> Result<(), Error> {
-        if self.step <= 0 {
+        if self.step <= Millis::ZERO {
             return Err(Error::Times(
                 "zero or negative query resolution step widths are not accepted. Try a positive \
                  integer",
@@ -33,7 +42,9 @@ impl Steps {
         if self.end < self.start {
             return Err(Error::Times("end timestamp must not be before start time"));
         }
-        if self.start < -MAX_TIME_MS || self.end > MAX_TIME_MS {
+        if self.start < Timestamp::EPOCH - MAX_DISTANCE
+            || self.end > Timestamp::EPOCH + MAX_DISTANCE
+        {
             return Err(Error::Times("time out of range"));
         }
         // Prometheus compares the number of intervals with the limit, so one point more than the
@@ -48,15 +59,15 @@ impl Steps {
         ((self.end - self.start) / self.step) as usize + 1
     }
 
-    pub(crate) fn last(&self) -> TimeMs {
+    pub(crate) fn last(&self) -> Timestamp {
         self.at(self.count() - 1)
     }
 
-    pub(crate) fn at(&self, index: usize) -> TimeMs {
+    pub(crate) fn at(&self, index: usize) -> Timestamp {
         self.start + index as i64 * self.step
     }
 
-    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = TimeMs> + use<> {
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = Timestamp> + use<> {
         let steps = *self;
         (0..steps.count()).map(move |i| steps.at(i))
     }
@@ -66,15 +77,15 @@ impl Steps {
 mod tests {
     use super::*;
 
-    fn check(start: TimeMs, end: TimeMs, step: TimeMs) -> Result<(), Error> {
-        Steps { start, end, step }.check(11_000)
+    fn check(start_ms: i64, end_ms: i64, step_ms: i64) -> Result<(), Error> {
+        Steps::from_ms(start_ms, end_ms, step_ms).check(11_000)
     }
 
     #[test]
     fn steps_end_at_or_before_the_end() {
-        let steps = Steps { start: 1_000, end: 3_500, step: 1_000 };
-        assert_eq!(steps.iter().collect::<Vec<_>>(), [1_000, 2_000, 3_000]);
-        assert_eq!(steps.last(), 3_000);
+        let steps = Steps::from_ms(1_000, 3_500, 1_000);
+        assert_eq!(steps.iter().collect::<Vec<_>>(), [1, 2, 3].map(Timestamp::from_secs));
+        assert_eq!(steps.last(), Timestamp::from_secs(3));
     }
 
     #[test]

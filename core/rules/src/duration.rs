@@ -2,6 +2,7 @@
 
 use thiserror::Error;
 use tributary_model::{Duration, InvalidDuration};
+use tributary_time::Millis;
 
 #[derive(Debug, Error)]
 pub enum DurationError {
@@ -12,14 +13,14 @@ pub enum DurationError {
 }
 
 /// Parses a duration such as `1h30m` into whole milliseconds.
-pub fn parse_duration(text: &str) -> Result<i64, DurationError> {
+pub fn parse_duration(text: &str) -> Result<Millis, DurationError> {
     let duration = text.parse::<Duration>()?;
     if duration != Duration::ms(duration.as_ms()) {
         return Err(DurationError::Fractional(text.into()));
     }
-    Ok(duration.as_ms() as i64)
+    Ok(duration.to_millis())
 }
 
-pub fn format_duration(duration_ms: i64) -> String {
-    Duration::ms(duration_ms.max(0) as u64).to_string()
+pub fn format_duration(duration: Millis) -> String {
+    Duration::ms(duration.as_ms().max(0) as u64).to_string()
 }

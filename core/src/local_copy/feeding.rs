@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use tributary_proto::{Ack, BootId, DeltaBatch, ProducerId, ProducerMessage, Seq, ShardId, Shards};
 use tributary_raft::Cluster;
 use tributary_runtime::Shutdown;
+use tributary_time::{Millis, Timestamp};
 
 use super::LocalCopy;
 use super::error::CopyError;
@@ -20,7 +21,7 @@ const MAX_MESSAGES: usize = 64;
 /// those labels too, at a cost.
 const LABELS_EVERY: Duration = Duration::from_secs(300);
 /// How far the first watermark of a new copy is behind the clock.
-const FIRST_LAG_MS: i64 = 15_000;
+const FIRST_LAG: Millis = Millis::from_secs(15);
 
 /// Moves the edge's messages from the copy's queue to its shard. Returns when a shutdown is
 /// requested and the queue is empty.
@@ -30,7 +31,7 @@ pub(super) async fn feed(
     shutdown: Shutdown,
 ) -> Result<(), CopyError> {
     let producer = ProducerId { edge: copy.edge.id(), boot: BootId(rand::random()) };
-    replace_producers(cluster, producer, copy.clock.now_ms()).await?;
+    replace_producers(cluster, producer, copy.clock.now()).await?;
     copy.queue.ask_for_labels();
     let mut labels_asked = Instant::now();
     let mut seq = Seq(0);
@@ -70,12 +71,13 @@ pub(super) async fn feed(
 async fn replace_producers(
     cluster: &Cluster,
     producer: ProducerId,
-    now_ms: i64,
+    now: Timestamp,
 ) -> Result<(), CopyError> {
     let earlier = cluster.producers(SHARD, producer.edge).await.map_err(CopyError::Shard)?.open;
-    let watermarks_ms = earlier.iter().filter_map(|open| open.watermark_ms);
-    let watermark_ms = watermarks_ms.min().unwrap_or(now_ms - FIRST_LAG_MS);
-    let first = ProducerMessage::Watermark { producer, after: Seq(0), watermark_ms };
+    let watermarks = earlier.iter().filter_map(|open| open.watermark_ms).map(Timestamp::from_ms);
+    let watermark = watermarks.min().unwrap_or(now - FIRST_LAG);
+    let first =
+        ProducerMessage::Watermark { producer, after: Seq(0), watermark_ms: watermark.as_ms() };
     let closes = earlier
         .iter()
         .map(|open| ProducerMessage::Close { producer: open.id(producer.edge), after: Seq(0) });

@@ -18,6 +18,7 @@ use tributary_model::Tenant;
 use tributary_proto::link::{CopyUpdate, UpdateCopy};
 use tributary_rules::Takeover;
 use tributary_store::{DeleteRequest, View};
+use tributary_time::Timestamp;
 
 use super::LocalCopy;
 use super::error::CopyError;
@@ -91,7 +92,7 @@ impl<'a> Follower<'a> {
                 false
             });
             if let Ok(mut update) = response {
-                edge.metrics().observe_time(clock.now_ms());
+                edge.metrics().observe_time(clock.now());
                 if edge.metrics().unacked_age_seconds.get() < BACKLOG_SECONDS {
                     let is_healed = !update.is_unhealed;
                     *self.lease.lock() = Lease { until: Instant::now() + LEASE, is_healed };
@@ -164,16 +165,16 @@ impl<'a> Follower<'a> {
             let mut takeover = *self.takeover.borrow();
             if !has_lease && !takeover.goes_on() {
                 warn!("the cores do not get this edge's data, so its local copy sends the alerts");
-                takeover = Takeover { from_ms: clock.now_ms(), until_ms: i64::MAX };
+                takeover = Takeover { from: clock.now(), until: Timestamp::MAX };
             } else if has_lease && is_healed && takeover.goes_on() {
                 info!("the cores watch this edge's data again, and send its new alerts");
-                takeover.until_ms = clock.now_ms();
+                takeover.until = clock.now();
             }
             self.takeover.send_replace(takeover);
             let state = SavedState {
                 next_delete: *self.next_delete.lock(),
-                takeover_from_ms: takeover.from_ms,
-                takeover_until_ms: takeover.until_ms,
+                takeover_from_ms: takeover.from.as_ms(),
+                takeover_until_ms: takeover.until.as_ms(),
             };
             if saved.replace(state) != Some(state) {
                 status.send_if_modified(|status| {

@@ -8,6 +8,7 @@ use tracing::warn;
 use tributary_disk::Files;
 use tributary_proto::link::CopyRules;
 use tributary_rules::Takeover;
+use tributary_time::Timestamp;
 
 const STATE_FILE: &str = "LOCAL_COPY";
 const RULES_FILE: &str = "LOCAL_COPY_RULES";
@@ -33,7 +34,10 @@ impl SavedState {
     }
 
     pub(super) fn takeover(self) -> Takeover {
-        Takeover { from_ms: self.takeover_from_ms, until_ms: self.takeover_until_ms }
+        Takeover {
+            from: Timestamp::from_ms(self.takeover_from_ms),
+            until: Timestamp::from_ms(self.takeover_until_ms),
+        }
     }
 }
 

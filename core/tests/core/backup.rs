@@ -10,7 +10,8 @@ use tributary_core::CoreHandle;
 use tributary_core::testing::watermark;
 use tributary_disk::memory::MemoryDisk;
 use tributary_proto::ShardId;
-use tributary_runtime::{Clock, DAY_MS};
+use tributary_runtime::Clock;
+use tributary_time::{Millis, Timestamp};
 
 use crate::backup_site::{Site, until};
 
@@ -18,16 +19,16 @@ use crate::backup_site::{Site, until};
 async fn any_earlier_time_can_be_restored_and_the_restored_cluster_has_a_backup_of_its_own() {
     let site = Site::new();
     let node = site.start(MemoryDisk::new()).await;
-    let before_ms = node.await_backup().await - 5_000;
+    let before = node.await_backup().await - Millis::from_secs(5);
     node.send(1..=3).await;
-    let third_ms = node.await_backup().await;
+    let third = node.await_backup().await;
     node.send(4..=5).await;
     node.await_backup().await;
     let cluster = node.state().membership.cluster.clone();
-    let too_early = site.prepare(&site.bucket("a"), Some(before_ms)).await;
+    let too_early = site.prepare(&site.bucket("a"), Some(before)).await;
     assert!(matches!(too_early, Err(BackupError::TooEarly { .. })));
 
-    let node = site.restore(node, Some(third_ms)).await;
+    let node = site.restore(node, Some(third)).await;
     assert_eq!((node.spans().await, &node.state().membership.cluster), (vec![3; 4], &cluster));
     assert_eq!(
         watermark(&node.handle().cluster.store().views()[0]),
@@ -110,14 +111,14 @@ async fn expired_objects_are_deleted_and_each_listed_time_can_still_be_restored(
     let site = Site::new();
     let node = site.start(MemoryDisk::new()).await;
     for day in 1..=10 {
-        site.clock.set_ahead(Duration::from_millis(day * DAY_MS as u64));
+        site.clock.set_ahead(Duration::from_hours(24 * day));
         node.handle().cluster.confirm_time().await.unwrap();
         until(|| {
             node.state()
                 .backup
                 .shards
                 .values()
-                .filter(|shard| site.clock.now_ms() - shard.tables_ms < DAY_MS / 2)
+                .filter(|shard| site.clock.now() - shard.tables_exported < Millis::DAY / 2)
                 .count()
                 == 4
         })
@@ -126,13 +127,17 @@ async fn expired_objects_are_deleted_and_each_listed_time_can_still_be_restored(
         node.await_backup().await;
     }
     assert_eq!(site.names("manifests/00000").await.len(), 5);
-    assert!(site.names("log").await[0] > Path::from(format!("log/{}", 20_006 * DAY_MS)));
+    assert!(
+        site.names("log").await[0]
+            > Path::from(format!("log/{}", Millis::from_days(20_006).as_ms()))
+    );
     assert_eq!(node.verify().await, [""; 0]);
 
     let periods = node.handle().backups.list().await.unwrap().periods;
-    assert_eq!(periods[0].from_ms / DAY_MS, 20_006);
+    let from = periods[0].from;
+    assert_eq!((from - Timestamp::EPOCH) / Millis::DAY, 20_006);
     // The tables of the sixth day are from before that day's batch.
-    assert_eq!(site.restore(node, Some(periods[0].from_ms)).await.spans().await, [5; 4]);
+    assert_eq!(site.restore(node, Some(from)).await.spans().await, [5; 4]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -140,7 +145,7 @@ async fn nothing_is_lost_after_a_clock_that_was_ahead_is_set_back() {
     let site = Site::new();
     let node = site.start(MemoryDisk::new()).await;
     for (seq, days) in [(1, 0), (2, 1), (3, 0), (4, 0)] {
-        site.clock.set_ahead(Duration::from_millis(days * DAY_MS as u64));
+        site.clock.set_ahead(Millis::from_days(days).to_duration());
         node.send([seq]).await;
         let applied =
             || node.handle().cluster.store().views().into_iter().map(|view| view.entries());

@@ -16,8 +16,9 @@ use tributary_core::{Core, CoreError, CoreHandle, Environment, Options};
 use tributary_disk::memory::MemoryDisk;
 use tributary_metadata::ClusterMetadata;
 use tributary_proto::{Ack, ShardId};
+use tributary_runtime::Clock;
 use tributary_runtime::testing::TokioClock;
-use tributary_runtime::{Clock, DAY_MS};
+use tributary_time::{Millis, Timestamp};
 
 /// The bucket and the clock, which outlive the cores.
 pub(crate) struct Site {
@@ -33,7 +34,7 @@ pub(crate) struct Node {
 
 #[derive(Default)]
 pub(crate) struct Flags {
-    pub(crate) until_ms: Option<i64>,
+    pub(crate) until: Option<Timestamp>,
     pub(crate) accepts_loss: bool,
     pub(crate) takes_over: bool,
 }
@@ -43,7 +44,9 @@ impl Site {
         Site {
             url: "memory://".into(),
             objects: Arc::default(),
-            clock: Arc::new(TokioClock::starting_at_ns(20_000 * DAY_MS as u64 * 1_000_000)),
+            clock: Arc::new(TokioClock::starting_at(
+                (Timestamp::EPOCH + Millis::from_days(20_000)).into(),
+            )),
         }
     }
 
@@ -79,8 +82,8 @@ impl Site {
         options.store.head_bytes = 0;
         options.store.log.segment_bytes = 64 << 10;
         options.store.log.max_bytes = 24 * (64 << 10);
-        options.backup.point_in_time = Duration::from_millis(2 * DAY_MS as u64);
-        options.backup.daily = Duration::from_millis(5 * DAY_MS as u64);
+        options.backup.point_in_time = Millis::from_days(2).to_duration();
+        options.backup.daily = Millis::from_days(5).to_duration();
         let usual = Environment::new(disk, self.clock.clone());
         let backup = Some(self.bucket("a"));
         let restore_from = Some(source.bucket("a"));
@@ -91,27 +94,26 @@ impl Site {
     pub(crate) async fn prepare(
         &self,
         source: &Bucket,
-        until_ms: Option<i64>,
+        until: Option<Timestamp>,
     ) -> Result<MemoryDisk, BackupError> {
-        self.prepare_with(source, Flags { until_ms, ..Flags::default() }).await
+        self.prepare_with(source, Flags { until, ..Flags::default() }).await
     }
 
     /// Prepares the restore of a cluster that uploads to this bucket.
     pub(crate) async fn prepare_with(
         &self,
         source: &Bucket,
-        Flags { until_ms, accepts_loss, takes_over }: Flags,
+        Flags { until, accepts_loss, takes_over }: Flags,
     ) -> Result<MemoryDisk, BackupError> {
         let disk = MemoryDisk::new();
         let target = RestoreTarget::Cluster { backup: Some(&self.bucket("a")), takes_over };
-        let restore = Restore { source, until_ms, accepts_loss, target };
-        restore.prepare(&disk, self.clock.now_ms()).await.map(|_| disk)
+        let restore = Restore { source, until, accepts_loss, target };
+        restore.prepare(&disk, self.clock.now()).await.map(|_| disk)
     }
 
-    pub(crate) async fn restore(&self, old: Node, until_ms: Option<i64>) -> Node {
+    pub(crate) async fn restore(&self, old: Node, until: Option<Timestamp>) -> Node {
         old.stop().await;
-        self.start(self.prepare(&self.bucket("a"), until_ms).await.expect("the backup is sound"))
-            .await
+        self.start(self.prepare(&self.bucket("a"), until).await.expect("the backup is sound")).await
     }
 
     /// Starts a core, and uploads each of three batches in a log object of its own.
@@ -182,16 +184,16 @@ impl Node {
     }
 
     /// Waits until the bucket has all that was sent, and returns that time.
-    pub(crate) async fn await_backup(&self) -> i64 {
+    pub(crate) async fn await_backup(&self) -> Timestamp {
         let cluster = &self.handle().cluster;
-        let now_ms = cluster.now_ms();
+        let now = cluster.now();
         until(|| {
             self.handle().control.status.backup().is_some_and(|backup| {
-                backup.complete_ms > Some(now_ms) && backup.pending_shards == 0
+                backup.complete_ms > Some(now.as_ms()) && backup.pending_shards == 0
             })
         })
         .await;
-        cluster.now_ms()
+        cluster.now()
     }
 
     /// The number of batches in each shard, each of which has one span.

@@ -10,13 +10,16 @@ use tributary_disk::memory::MemoryDisk;
 use tributary_metadata::{JoinRejection, Rejection, TokenFault};
 use tributary_model::Duration;
 use tributary_runtime::testing::ManualClock;
+use tributary_time::Timestamp;
 use tributary_tls::pki::NodeKey;
 
 use crate::support::start;
 
 #[tokio::test]
 async fn a_shorter_retention_needs_force_and_a_change_needs_the_latest_settings() {
-    let core = start(MemoryDisk::new(), Arc::new(ManualClock::at_ms(0)), Options::default()).await;
+    let core =
+        start(MemoryDisk::new(), Arc::new(ManualClock::at(Timestamp::EPOCH)), Options::default())
+            .await;
     let settings = &core.handle().control.settings;
     let [usual, mut shorter, mut longer] = [settings.get(); 3];
     shorter.retention.raw = Duration::days(30);
@@ -34,7 +37,7 @@ async fn a_shorter_retention_needs_force_and_a_change_needs_the_latest_settings(
 
 #[tokio::test]
 async fn a_token_expires_by_the_clock_of_the_core() {
-    let clock = Arc::new(ManualClock::at_ms(999));
+    let clock = Arc::new(ManualClock::at(Timestamp::from_ms(999)));
     let core = start(MemoryDisk::new(), clock.clone(), Options::default()).await;
     let control = &core.handle().control;
     let token = Some(TokenInfo { uses_left: 1, expires_ms: 1000, ..TokenInfo::default() });
@@ -44,7 +47,7 @@ async fn a_token_expires_by_the_clock_of_the_core() {
         .await
         .unwrap();
     assert_eq!(control.tokens.list().len(), 1);
-    clock.set_ms(1000);
+    clock.set(Timestamp::from_ms(1000));
     assert_eq!(control.tokens.list(), []);
     let proof = NodeKey::generate().prove("Join", "secret").ok();
     let join = JoinRequest {
@@ -63,7 +66,9 @@ async fn a_token_expires_by_the_clock_of_the_core() {
 
 #[tokio::test]
 async fn a_token_for_any_region_grants_no_host_of_a_core() {
-    let core = start(MemoryDisk::new(), Arc::new(ManualClock::at_ms(0)), Options::default()).await;
+    let core =
+        start(MemoryDisk::new(), Arc::new(ManualClock::at(Timestamp::EPOCH)), Options::default())
+            .await;
     let control = &core.handle().control;
     let create = async |secret, token| {
         let token = Some(TokenInfo { uses_left: 9, expires_ms: 1000, ..token });

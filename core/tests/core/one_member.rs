@@ -10,6 +10,7 @@ use tributary_metadata::MetadataCommand;
 use tributary_proto::{Ack, ProducerMessage, ShardId};
 use tributary_raft::Cluster;
 use tributary_runtime::testing::ManualClock;
+use tributary_time::{Millis, Timestamp};
 
 use crate::support::start;
 
@@ -25,7 +26,7 @@ impl Node {
         let store = tributary_store::Options { head_bytes: 0, ..Default::default() };
         let core = start(
             disk.clone(),
-            Arc::new(ManualClock::at_ms(0)),
+            Arc::new(ManualClock::at(Timestamp::EPOCH)),
             Options { store, ..Options::default() },
         )
         .await;
@@ -49,7 +50,7 @@ impl Node {
     }
 
     fn watermark(&self, shard: u16) -> Option<i64> {
-        watermark(&self.cluster.store().views()[usize::from(shard)])
+        watermark(&self.cluster.store().views()[usize::from(shard)]).map(Millis::as_ms)
     }
 }
 

@@ -8,6 +8,7 @@ use tributary_backup::{BackupError, Gap, PendingRestore};
 use tributary_disk::memory::MemoryDisk;
 use tributary_proto::ShardId;
 use tributary_runtime::Clock;
+use tributary_time::{Millis, Timestamp};
 
 use crate::backup_site::{Flags, Node, Site, until};
 
@@ -55,7 +56,7 @@ async fn a_missing_log_object_stops_a_restore_until_it_is_back() {
 async fn an_accepted_loss_is_undone_by_a_restore_to_the_time_before() {
     let site = Site::new();
     let node = site.with_three_batches().await;
-    let end_ms = site.clock.now_ms();
+    let end = site.clock.now();
     node.stop().await;
     let path = site.second_log_object().await;
     let content = site.take(&path).await;
@@ -63,14 +64,14 @@ async fn an_accepted_loss_is_undone_by_a_restore_to_the_time_before() {
     assert_eq!(node.spans().await, [1; 4]);
     node.await_backup().await;
     site.objects.put(&path, content.into()).await.unwrap();
-    assert_eq!(site.restore(node, Some(end_ms)).await.spans().await, [3; 4]);
+    assert_eq!(site.restore(node, Some(end)).await.spans().await, [3; 4]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_accepted_loss_outlasts_another_restore_until_it_is_acknowledged() {
     let site = Site::new();
     site.with_three_batches().await.stop().await;
-    let end_ms = site.clock.now_ms();
+    let end = site.clock.now();
     site.take(&site.second_log_object().await).await;
     let node = restored(&site, &site, accepting()).await;
     node.await_backup().await;
@@ -79,7 +80,8 @@ async fn an_accepted_loss_outlasts_another_restore_until_it_is_acknowledged() {
     let status = control.status.get().await;
     let [loss] = &status.losses[..] else { panic!("{:?}", status.losses) };
     assert_eq!(loss.shards, [0, 1, 2, 3]);
-    assert!((end_ms - 180_000..end_ms).contains(&loss.from_ms.unwrap()) && loss.to_ms > end_ms);
+    assert!((end - Millis::from_mins(3)..end).contains(&Timestamp::from_ms(loss.from_ms.unwrap())));
+    assert!(Timestamp::from_ms(loss.to_ms) > end);
     assert_eq!(status.health().level, HealthLevel::Unhealthy);
     control.repairs.acknowledge_loss(loss.id).await.unwrap();
     assert_eq!(control.status.get().await.health().level, HealthLevel::Healthy);
@@ -161,16 +163,16 @@ async fn the_backup_of_a_running_cluster_is_taken_over_only_on_request() {
 async fn a_point_in_time_applies_once() {
     let site = Site::new();
     let node = site.with_three_batches().await;
-    let until_ms = Some(node.await_backup().await);
+    let until = Some(node.await_backup().await);
     node.send(4..=9).await;
     node.await_backup().await;
-    let node = site.restore(node, until_ms).await;
+    let node = site.restore(node, until).await;
     // This core is lost before it has uploaded anything, and the mistake must not come back.
     let node = site.restore(node, None).await;
     assert_eq!(node.spans().await, [3; 4]);
     node.send([4]).await;
     node.await_backup().await;
-    assert_eq!(site.restore(node, until_ms).await.spans().await, [4; 4]);
+    assert_eq!(site.restore(node, until).await.spans().await, [4; 4]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -178,14 +180,14 @@ async fn a_point_in_time_in_a_gap_is_refused_and_one_in_a_quiet_hour_is_not() {
     let site = Site::new();
     let node = site.with_three_batches().await;
     let third = site.names("log").await.pop().unwrap();
-    let until_ms = Some(site.clock.now_ms() + 30 * 60_000);
+    let until = Some(site.clock.now() + Millis::from_mins(30));
     site.clock.set_ahead(Duration::from_secs(3600));
     node.send([4]).await;
     node.await_backup().await;
     node.stop().await;
-    assert!(site.prepare(&site.bucket("a"), until_ms).await.is_ok());
+    assert!(site.prepare(&site.bucket("a"), until).await.is_ok());
     site.take(&third).await;
-    let refused = site.prepare(&site.bucket("a"), until_ms).await;
+    let refused = site.prepare(&site.bucket("a"), until).await;
     assert!(matches!(refused, Err(BackupError::Incomplete { .. })));
 }
 

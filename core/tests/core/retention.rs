@@ -19,9 +19,10 @@ use tributary_proto::{
 };
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::span_series::SpanSeries;
+use tributary_runtime::Shutdown;
 use tributary_runtime::testing::ManualClock;
-use tributary_runtime::{DAY_MS, Shutdown};
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
 
 use crate::support::start;
 
@@ -40,7 +41,7 @@ impl World {
 
     /// Each tenant has one span at noon of each day. The clock is at the end of the last one.
     async fn with_days(tenants: &[&str], days: i64) -> Self {
-        let clock = Arc::new(ManualClock::at_ms(days * DAY_MS));
+        let clock = Arc::new(ManualClock::at(start_of_day(days)));
         let disk = MemoryDisk::new();
         let core = start(disk.clone(), clock.clone(), options()).await;
         let handle = core.handle().cluster.store().clone();
@@ -51,7 +52,7 @@ impl World {
                 Group { service: "cart".into(), span_name: "GET /".into(), ..Group::default() };
             let mut delta = Delta::default();
             delta.observe(&layout, 1_000_000);
-            let noon = |day| (WindowEnd(day * DAY_MS + DAY_MS / 2), delta.clone());
+            let noon = |day| (WindowEnd::at(start_of_day(day) + Millis::DAY / 2), delta.clone());
             let id = group.id(&tenant);
             let group_content = GroupContent { group, windows: (0..days).map(noon).collect() };
             content.tenant(&tenant).layout(layout.id(), &layout).groups.insert(id, group_content);
@@ -64,7 +65,7 @@ impl World {
                 shard: ShardId(shard),
                 seq: Seq(1),
                 digest: Digest(part.digest()),
-                watermark_ms: days * DAY_MS,
+                watermark_ms: start_of_day(days).as_ms(),
                 payload: Bytes::from(part.encode()),
             };
             let ack = handle.propose(ShardId(shard), ProducerMessage::Batch(batch)).await;
@@ -88,18 +89,18 @@ impl World {
         let source = SpanSeries::new(
             self.core.handle().cluster.store().clone(),
             Default::default(),
-            Arc::new(ManualClock::at_ms(10 * DAY_MS)),
+            Arc::new(ManualClock::at(start_of_day(10))),
         );
         let selection = Selection {
             tenant: Tenant::new(tenant).expect("valid"),
             matchers: vec![Matcher::new(METRIC_NAME, MatchOp::Equal, CALLS).expect("valid")],
-            start: 0,
-            end: 10 * DAY_MS,
+            start: Timestamp::EPOCH,
+            end: start_of_day(10),
         };
         let selected = source.select(&selection).await.expect("valid");
         let points = selected.series[0].times.iter().zip(&selected.series[0].values);
-        let noons = points.filter(|(time, _)| **time % DAY_MS == DAY_MS / 2);
-        noons.map(|(time, value)| (time / DAY_MS, *value)).collect()
+        let noons = points.filter(|(time, _)| time.offset_in(Millis::DAY) == Millis::DAY / 2);
+        noons.map(|(time, value)| (day_number(*time), *value)).collect()
     }
 }
 
@@ -116,6 +117,14 @@ async fn skip_hours(hours: u64) {
     sleep(Duration::from_secs(2)).await;
 }
 
+fn start_of_day(day: i64) -> Timestamp {
+    Timestamp::EPOCH + Millis::from_days(day)
+}
+
+fn day_number(time: Timestamp) -> i64 {
+    (time - Timestamp::EPOCH) / Millis::DAY
+}
+
 /// The counter's values if data before `day` has expired. They include the expired spans.
 fn values_from(day: i64) -> Vec<(i64, f64)> {
     (day..10).map(|day| (day, (day + 1) as f64)).collect()
@@ -129,13 +138,13 @@ async fn data_expires_at_the_start_and_as_time_passes() {
     world.start_retention().await;
     assert_eq!(world.values_at_noon("default").await, values_from(6));
     // The deletion clock makes up for a day within twelve hours.
-    world.clock.set_ms(11 * DAY_MS);
+    world.clock.set(start_of_day(11));
     skip_hours(11).await;
     assert_eq!(world.values_at_noon("default").await, values_from(6));
     skip_hours(2).await;
     assert_eq!(world.values_at_noon("default").await, values_from(7));
     // Setting the clock back has no effect.
-    world.clock.set_ms(DAY_MS);
+    world.clock.set(start_of_day(1));
     skip_hours(1).await;
     assert_eq!(world.values_at_noon("default").await, values_from(7));
 }
@@ -144,7 +153,8 @@ async fn data_expires_at_the_start_and_as_time_passes() {
 async fn a_new_policy_of_one_tenant_applies_at_once_and_not_to_others() {
     let world = World::new(&["default", "shop"]).await;
     world.start_retention().await;
-    let retention = Retention { raw_ms: Some(2 * DAY_MS as u64), ..Retention::default() };
+    let retention =
+        Retention { raw_ms: Some(Millis::from_days(2).as_ms() as u64), ..Retention::default() };
     let spec = |revision| TenantSpec { revision, retention, ..TenantSpec::default() };
     let apply = |force| {
         world.core.handle().control.tenants.apply(Tenant::new("shop").expect("valid"), spec, force)
@@ -160,7 +170,7 @@ async fn a_new_policy_of_one_tenant_applies_at_once_and_not_to_others() {
 async fn a_jump_of_the_clock_expires_nothing_even_after_a_restart() {
     let mut world = World::new(&["default"]).await;
     sleep(Duration::from_secs(2)).await;
-    world.clock.set_ms(375 * DAY_MS);
+    world.clock.set(start_of_day(375));
     world.core.stop().await.expect("no task has failed");
     world.core = start(world.disk.reopen(), world.clock.clone(), options()).await;
     world.start_retention().await;
@@ -169,7 +179,7 @@ async fn a_jump_of_the_clock_expires_nothing_even_after_a_restart() {
     let warnings = world.core.handle().control.status.get().await.warnings;
     assert!(warnings.iter().any(|text| text.contains("ctl clock confirm")), "{warnings:?}");
 
-    world.clock.set_ms(10 * DAY_MS);
+    world.clock.set(start_of_day(10));
     assert_eq!(world.core.handle().control.status.get().await.warnings, [""; 0]);
 }
 
@@ -178,18 +188,18 @@ async fn a_core_without_a_deletion_clock_trusts_only_a_week_after_its_data() {
     let mut world = World::new(&["default"]).await;
     world.core.stop().await.expect("no task has failed");
     world.disk.remove("CLOCK").await.expect("the disk works");
-    world.clock.set_ms(1_000 * DAY_MS);
+    world.clock.set(start_of_day(1_000));
     world.core = start(world.disk.reopen(), world.clock.clone(), options()).await;
     sleep(Duration::from_secs(2)).await;
-    let deletion_ms = world.core.handle().cluster.deletion_ms().expect("a single core agrees");
-    assert_eq!(deletion_ms / DAY_MS, 17);
+    let deletion_time = world.core.handle().cluster.deletion_time().expect("a single core agrees");
+    assert_eq!(day_number(deletion_time.timestamp()), 17);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_jump_that_an_operator_has_confirmed_applies_at_once() {
     let world = World::new(&["default"]).await;
     world.start_retention().await;
-    world.clock.set_ms(13 * DAY_MS);
+    world.clock.set(start_of_day(13));
     skip_hours(2).await;
     assert_eq!(world.values_at_noon("default").await, values_from(6));
     world.core.handle().control.settings.confirm_clock().await.expect("a single core agrees");

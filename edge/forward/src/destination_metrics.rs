@@ -11,6 +11,7 @@ use tracing::warn;
 use tributary_access::Account;
 use tributary_model::Signal;
 use tributary_runtime::{Cause, Counter, Metric, metric_specs};
+use tributary_time::Timestamp;
 
 /// The minimum time between two warnings of one kind about one destination, or about the disk.
 const WARN_EVERY: Duration = Duration::from_secs(10);
@@ -81,7 +82,7 @@ pub(crate) struct Backlog {
     /// The part of `bytes` that is being sent without failures, or `None` if no part is.
     pub(crate) moving_bytes: Option<u64>,
     /// The arrival of the oldest request, if it is known.
-    pub(crate) since_ms: Option<i64>,
+    pub(crate) since: Option<Timestamp>,
     /// Why the data waits, or `None` if the destination has no failure.
     pub(crate) problem: Option<String>,
 }
@@ -141,11 +142,11 @@ impl DestinationMetrics {
 
     /// Returns the destination's metrics. `backlog` is `None` for a destination that is gone, of
     /// which only the counters remain.
-    pub(crate) fn collect(&self, backlog: Option<&Backlog>, now_ms: i64) -> Vec<Metric> {
+    pub(crate) fn collect(&self, backlog: Option<&Backlog>, now: Timestamp) -> Vec<Metric> {
         let labels = &[self.name.as_str()];
         let mut metrics = Vec::new();
         if let Some(backlog) = backlog {
-            let age_s = backlog.since_ms.map_or(0, |since_ms| (now_ms - since_ms).max(0) / 1000);
+            let age_s = backlog.since.map_or(0, |since| (now - since).as_secs().max(0));
             metrics.extend([
                 UP.with_value(labels, backlog.problem.is_none().into()),
                 LAG_SECONDS.with_value(labels, age_s as f64),
@@ -182,7 +183,7 @@ impl Backlog {
         if let Some(other_bytes) = other.moving_bytes {
             *self.moving_bytes.get_or_insert(0) += other_bytes;
         }
-        self.since_ms = self.since_ms.into_iter().chain(other.since_ms).min();
+        self.since = self.since.into_iter().chain(other.since).min();
         self.problem = self.problem.take().or(other.problem);
     }
 }

@@ -9,6 +9,7 @@ use std::io::Read;
 use bytes::{Buf, BufMut, Bytes};
 use flate2::bufread::GzDecoder;
 use tributary_model::{Signal, Tenant};
+use tributary_time::Timestamp;
 
 const FORMAT: u8 = 1;
 /// The maximum size of an entry's body, in bytes. Only JSON with long lists of small numbers grows
@@ -23,7 +24,7 @@ pub(crate) struct Entry {
     pub(crate) audience: Audience,
     /// The number of spans, data points, log records or profiles.
     pub(crate) items: u32,
-    pub(crate) arrival_ms: i64,
+    pub(crate) arrival: Timestamp,
     /// The length of the body without compression.
     pub(crate) plain_bytes: u32,
     pub(crate) is_gzip: bool,
@@ -52,7 +53,7 @@ impl Entry {
         ]);
         head.put_u32_le(self.items);
         head.put_u32_le(self.plain_bytes);
-        head.put_i64_le(self.arrival_ms);
+        head.put_i64_le(self.arrival.as_ms());
         head.put_u8(tenant.len() as u8);
         head.put_slice(tenant);
         [head.into(), self.body.clone()]
@@ -69,14 +70,14 @@ impl Entry {
             .get(usize::from(flags >> 1))?;
         let items = record.get_u32_le();
         let plain_bytes = record.get_u32_le();
-        let arrival_ms = record.get_i64_le();
+        let arrival = Timestamp::from_ms(record.get_i64_le());
         let length = usize::from(record.get_u8());
         let tenant = Tenant::new(str::from_utf8(record.get(..length)?).ok()?).ok()?;
         Some(Entry {
             signal,
             tenant,
             items,
-            arrival_ms,
+            arrival,
             plain_bytes,
             audience,
             is_gzip: flags & 1 == 1,

@@ -123,7 +123,7 @@ impl ForwardingConsumer {
             signal,
             tenant: tenant.clone(),
             items: items as u32,
-            arrival_ms: self.context.clock.now_ms(),
+            arrival: self.context.clock.now(),
             plain_bytes: body.len() as u32,
             is_gzip: gzip.is_some(),
             body: gzip.unwrap_or_else(|| body.clone()),

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tributary_model::{Signal, Tenant};
 use tributary_receivers::IngestError;
 use tributary_runtime::{Metric, NamedBudget};
+use tributary_time::Timestamp;
 
 use crate::addressed_entry::{AddressedEntry, Recipients};
 use crate::delivery::{MessageMemory, Scheduler, Schedulers, Workspace};
@@ -59,14 +60,14 @@ impl ForwardingHandle {
     }
 
     /// Returns the forwarder's metrics. There are none until it has had a destination.
-    pub fn collect(&self, now_ms: i64) -> Vec<Metric> {
+    pub fn collect(&self, now: Timestamp) -> Vec<Metric> {
         let mut backlogs = self.queues.backlogs();
         for scheduler in self.schedulers.borrow().iter() {
             backlogs.entry(scheduler.destination.name.clone()).or_default();
         }
         let mut metrics = Vec::new();
         for destination in self.queues.metrics.all() {
-            metrics.extend(destination.collect(backlogs.get(&destination.name), now_ms));
+            metrics.extend(destination.collect(backlogs.get(&destination.name), now));
         }
         if !metrics.is_empty() {
             metrics.extend(self.queues.collect());

@@ -13,6 +13,7 @@ use serde_json::Value;
 use tributary_model::{Signal, Tenant, Threshold};
 use tributary_otlp::count_items;
 use tributary_otlp::testing::json_to_protobuf;
+use tributary_time::Timestamp;
 
 use crate::addressed_entry::AddressedEntry;
 use crate::delivery::check_rounds;
@@ -81,7 +82,7 @@ fn check_messages(edits: &Edits, signal: Signal, request: &[u8]) {
         tenant: Tenant::default(),
         audience: Audience::All,
         items: items as u32,
-        arrival_ms: 0,
+        arrival: Timestamp::EPOCH,
         plain_bytes: request.len() as u32,
         is_gzip: false,
         body: Bytes::copy_from_slice(request),
@@ -124,7 +125,7 @@ fn check_sampling(input: &[u8]) {
     let policies = r#"{"policies": [{"errors": true, "keep": "100%"}, {"slower_than": "1s", "service": "a.*", "keep": "50%"}, {"attributes": {"exception.type": "T.*", "error.type": ".+"}, "keep": "20%"}, {"keep": "9%"}]}"#;
     let policies = Policies::new(serde_json::from_str(policies).expect("they are valid"));
     let (Ok(spans), Ok(summary)) =
-        (count_items(Signal::Traces, input), policies.apply(input, 1.0, 0))
+        (count_items(Signal::Traces, input), policies.apply(input, 1.0, Timestamp::EPOCH))
     else {
         return;
     };

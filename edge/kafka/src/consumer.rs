@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tributary_time::Timestamp;
 
 use crate::error::KafkaError;
 
@@ -61,7 +62,7 @@ pub struct KafkaMessage {
     pub topic: String,
     pub partition: i32,
     pub offset: u64,
-    /// The message's timestamp, or 0 if it has none.
-    pub time_ms: i64,
+    /// The message's timestamp, or the epoch if it has none.
+    pub time: Timestamp,
     pub body: Bytes,
 }

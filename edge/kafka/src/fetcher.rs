@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, warn};
 use tributary_model::Signal;
 use tributary_receivers::SourceOffset;
+use tributary_time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::batch_search::BatchSearch;
@@ -84,11 +85,11 @@ impl Fetcher {
             let recreated = self.follow_changes(&mut round);
             match next {
                 Some(Received::Message(message)) if !recreated.contains(&message.topic) => {
-                    let KafkaMessage { topic, partition, offset, time_ms, body } = message;
+                    let KafkaMessage { topic, partition, offset, time, body } = message;
                     self.status.last_error.clear();
                     bytes += MESSAGE_BYTES + body.len();
                     if let Some(signal) = self.signal(&topic) {
-                        self.add(&mut round, (signal, partition), offset, time_ms, Some(body));
+                        self.add(&mut round, (signal, partition), offset, time, Some(body));
                     }
                 }
                 Some(Received::Undecodable { first_offset }) => {
@@ -198,7 +199,7 @@ impl Fetcher {
         self.last_found = Some(partition);
         self.status.last_error.clear();
         let offset = first_offset.max(self.positions.get(&partition).copied().unwrap_or(0));
-        self.add(round, partition, offset, 0, None);
+        self.add(round, partition, offset, Timestamp::EPOCH, None);
         self.seek(partition, offset + 1);
     }
 
@@ -207,11 +208,11 @@ impl Fetcher {
         round: &mut Round,
         partition: Partition,
         offset: u64,
-        time_ms: i64,
+        time: Timestamp,
         body: Option<Bytes>,
     ) {
         self.positions.insert(partition, offset + 1);
-        let offset = SourceOffset { partition: self.id(partition), offset, time_ms };
+        let offset = SourceOffset { partition: self.id(partition), offset, time };
         round.entry(partition).or_default().push_back(Message { offset, body });
     }
 

@@ -17,6 +17,7 @@ use tributary_model::Tenant;
 use tributary_proto::{Ack, BootId, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_receivers::Prepared;
 use tributary_runtime::testing::TokioClock;
+use tributary_time::{Millis, NanoTimestamp, Timestamp};
 use tributary_traffic::otlp::{encode_traces, span, without_resource};
 
 use super::*;
@@ -181,8 +182,8 @@ async fn topic_that_was_created_again_is_read_from_its_start() {
     let disk = MemoryDisk::new();
     Node::start(&kafka, &disk).await.crash(&disk).await;
 
-    let time_ms = kafka.0.lock().time_ms;
-    *kafka.0.lock() = Topic { time_ms, ..Topic::default() };
+    let time = kafka.0.lock().time;
+    *kafka.0.lock() = Topic { time, ..Topic::default() };
     kafka.produce(0, request("c"));
     let node = Node::start(&kafka, &disk).await;
     assert_eq!(node.counted(), ["c"]);
@@ -339,7 +340,7 @@ impl Node {
         access.offer(&TenantRegistry::first().into());
         let boot = BootId(disk.reopen().incarnation().to_le_bytes());
         let identity = BootIdentity { edge: EdgeId([1; 16]), boot, seed: 7 };
-        let clock = Arc::new(TokioClock::starting_at_ns(NOW_NS));
+        let clock = Arc::new(TokioClock::starting_at(NanoTimestamp::from_ns(NOW_NS)));
         let files = Arc::new(disk.reopen());
         let opened = Edge::open(edge_options, identity, files, clock, Arc::new(AcceptingShard));
         let (edge, handle) = opened.await.unwrap();
@@ -447,7 +448,7 @@ struct Kafka(Arc<Mutex<Topic>>);
 struct Topic {
     messages: [Vec<KafkaMessage>; 2],
     /// The timestamp of the last message.
-    time_ms: i64,
+    time: Timestamp,
     committed: [u64; 2],
     /// The next offset that the member gets, for each partition that is assigned to it.
     positions: [Option<u64>; 2],
@@ -498,12 +499,12 @@ impl Kafka {
 
     fn produce(&self, partition: usize, body: Bytes) {
         let mut topic = self.0.lock();
-        topic.time_ms += 1;
+        topic.time += Millis::ONE;
         let message = KafkaMessage {
             topic: TOPIC.into(),
             partition: partition as i32,
             offset: topic.messages[partition].len() as u64,
-            time_ms: topic.time_ms,
+            time: topic.time,
             body,
         };
         topic.messages[partition].push(message);

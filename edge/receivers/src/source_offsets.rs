@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_time::Timestamp;
 
 /// The most partitions that an edge remembers. Beyond it, the one whose last message is oldest is
 /// forgotten.
@@ -16,7 +17,7 @@ pub struct SourceOffset {
     pub offset: u64,
     /// The latest timestamp of the messages. A topic that is created again repeats the offsets, but
     /// with later timestamps.
-    pub time_ms: i64,
+    pub time: Timestamp,
 }
 
 /// The end of the counted messages in each partition.
@@ -28,20 +29,20 @@ impl SourceOffset {
     /// `next`, with the later of both timestamps.
     #[must_use]
     pub fn followed_by(self, next: SourceOffset) -> Self {
-        SourceOffset { time_ms: self.time_ms.max(next.time_ms), ..next }
+        SourceOffset { time: self.time.max(next.time), ..next }
     }
 
     pub fn encode(&self, w: &mut Writer) {
         w.fixed(self.partition.to_le_bytes());
         w.varint_u64(self.offset);
-        w.signed(self.time_ms);
+        w.signed(self.time.as_ms());
     }
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(SourceOffset {
             partition: u64::from_le_bytes(r.fixed()?),
             offset: r.varint()?,
-            time_ms: r.signed()?,
+            time: Timestamp::from_ms(r.signed()?),
         })
     }
 }
@@ -49,7 +50,7 @@ impl SourceOffset {
 impl SourceOffsets {
     pub fn has_counted(&self, message: SourceOffset) -> bool {
         let end = self.0.get(&message.partition);
-        end.is_some_and(|end| message.offset <= end.offset && message.time_ms <= end.time_ms)
+        end.is_some_and(|end| message.offset <= end.offset && message.time <= end.time)
     }
 
     /// Returns what the end of a partition's counted messages becomes once `next` is counted.
@@ -66,7 +67,7 @@ impl Extend<SourceOffset> for SourceOffsets {
     fn extend<I: IntoIterator<Item = SourceOffset>>(&mut self, counted: I) {
         for next in counted {
             if self.0.len() >= MAX_PARTITIONS && !self.0.contains_key(&next.partition) {
-                let oldest = self.iter().min_by_key(|end| end.time_ms).expect("there are many");
+                let oldest = self.iter().min_by_key(|end| end.time).expect("there are many");
                 self.0.remove(&oldest.partition);
             }
             self.0.insert(next.partition, self.followed_by(next));

@@ -94,6 +94,7 @@ fn decoded(payload: &[u8]) -> ExemplarsByGroup {
 #[cfg(test)]
 mod tests {
     use tributary_model::{Exemplar, Exemplars, GroupId, SpanIds, Tenant};
+    use tributary_time::Timestamp;
 
     use super::*;
 
@@ -102,7 +103,7 @@ mod tests {
     fn payload_for_minute(minute: i64) -> Vec<u8> {
         let mut exemplars = Exemplars::default();
         let ids = SpanIds { trace: [1; 16], span: [1; 8] };
-        exemplars.add(Exemplar { duration_ns: 5, end_ms: minute * 60_000, ids });
+        exemplars.add(Exemplar { duration_ns: 5, end: Timestamp::from_secs(minute * 60), ids });
         let groups = (0..GROUPS).map(|id| (GroupId(id), exemplars.clone()));
         encode_exemplars(&[(Tenant::default(), groups.collect())].into())
     }
@@ -119,7 +120,7 @@ mod tests {
         while let Some(payload) = queue.take(shard) {
             assert!(payload.len() <= MAX_PAYLOAD_BYTES);
             let exemplars = &decoded(&payload)[&Tenant::default()][&GroupId(7)];
-            minutes.extend(exemplars.iter().map(|(_, exemplar)| exemplar.end_ms / 60_000));
+            minutes.extend(exemplars.iter().map(|(_, exemplar)| exemplar.end.as_secs() / 60));
         }
         assert!(dropped > 0 && !queue.has_any(shard));
         assert_eq!(minutes, (dropped as i64 / GROUPS as i64..800).collect::<Vec<_>>());

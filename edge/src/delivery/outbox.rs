@@ -32,6 +32,7 @@ use tributary_disk::Files;
 use tributary_model::DeltaSet;
 use tributary_proto::{ProducerMessage, ShardId, Timeline};
 use tributary_runtime::off_runtime_if_large;
+use tributary_time::Timestamp;
 use tributary_wal::Index;
 use tributary_wal::encode_message;
 use tributary_wal::streams::{
@@ -202,7 +203,8 @@ impl Outbox {
                         metrics.batches_dropped.add(1);
                         self.note_doubt(shard);
                         let empty = DeltaSet::default().encode();
-                        *lost = batch(lost.producer, shard, lost.seq, lost.watermark_ms, empty);
+                        let watermark = Timestamp::from_ms(lost.watermark_ms);
+                        *lost = batch(lost.producer, shard, lost.seq, watermark, empty);
                         continue;
                     }
                     (Err(error), _) => {
@@ -474,8 +476,9 @@ mod tests {
         tokio::spawn(service.run(shutdown));
         let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
         let shard = ShardId(0);
-        let message =
-            |seq, payload| ProducerMessage::Batch(batch(producer, shard, Seq(seq), 5, payload));
+        let message = |seq, payload| {
+            ProducerMessage::Batch(batch(producer, shard, Seq(seq), Timestamp::from_ms(5), payload))
+        };
         let noise = (0..1u32 << 19).flat_map(|at| xxh3_64(&at.to_le_bytes()).to_le_bytes());
         let mut messages = [(shard, vec![message(1, noise.collect()), message(2, vec![7])])].into();
         let metrics = EdgeMetrics::default();
@@ -500,7 +503,13 @@ mod tests {
         let shard = ShardId(0);
         let metrics = EdgeMetrics::default();
         let append = async |count| {
-            let message = ProducerMessage::Batch(batch(producer, shard, Seq(1), 5, vec![7]));
+            let message = ProducerMessage::Batch(batch(
+                producer,
+                shard,
+                Seq(1),
+                Timestamp::from_ms(5),
+                vec![7],
+            ));
             outbox.append(&mut [(shard, vec![message; count])].into(), &metrics).await.unwrap();
         };
         append(20).await;
@@ -529,7 +538,13 @@ mod tests {
         let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
         let shard = ShardId(0);
         let noise = (0..1u32 << 13).flat_map(|at| xxh3_64(&at.to_le_bytes()).to_le_bytes());
-        let message = ProducerMessage::Batch(batch(producer, shard, Seq(1), 5, noise.collect()));
+        let message = ProducerMessage::Batch(batch(
+            producer,
+            shard,
+            Seq(1),
+            Timestamp::from_ms(5),
+            noise.collect(),
+        ));
         outbox.append(&mut [(shard, vec![message; 4])].into(), &metrics).await.unwrap();
         outbox.acked(shard, Index(4), Timeline::default()).await.unwrap();
         disk.set_capacity(Some(disk.used_bytes()));

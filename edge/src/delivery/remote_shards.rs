@@ -25,7 +25,8 @@ use tributary_proto::node::{CoreAddress, EdgeLink};
 use tributary_proto::{
     Ack, DecisionRelay, EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards,
 };
-use tributary_runtime::{Clock, MAX_CLOCK_OFFSET_MS};
+use tributary_runtime::{Clock, MAX_CLOCK_OFFSET};
+use tributary_time::Millis;
 use tributary_tls::pki::TrustedCas;
 use tributary_wal::encode_message;
 
@@ -182,7 +183,7 @@ impl RemoteShards {
         let mut catch_up = CatchUp::default();
         loop {
             registries.mark_unchanged();
-            metrics.observe_time(self.clock.now_ms());
+            metrics.observe_time(self.clock.now());
             let has_backlog = metrics.unacked_age_seconds.get() > BACKLOG_AGE.as_secs();
             let catch_up_time = catch_up.estimate(Instant::now(), metrics.outbox_messages.get());
             let catch_up_s =
@@ -340,15 +341,15 @@ impl RemoteShards {
         let link =
             EdgeLink { has_backlog, catch_up_s, ..link_report::from_status(self.link.status()) };
         // Over TCP, the report waits behind a backlog, which would look like a wrong clock.
-        let now_ms = (!(link.is_tcp && has_backlog)).then(|| self.clock.now_ms());
+        let now_ms = (!(link.is_tcp && has_backlog)).then(|| self.clock.now().as_ms());
         Hello { now_ms, link: Some(link), ..hello }
     }
 
-    fn note_clock_offset(&self, offset_ms: i64) {
-        let is_wrong = offset_ms.unsigned_abs() > MAX_CLOCK_OFFSET_MS;
+    fn note_clock_offset(&self, offset: Millis) {
+        let is_wrong = offset.abs() > MAX_CLOCK_OFFSET;
         match (std::mem::replace(&mut *self.is_clock_wrong.lock(), is_wrong), is_wrong) {
             (false, true) => warn!(
-                offset_seconds = offset_ms / 1000,
+                offset_seconds = offset.as_secs(),
                 "this machine's clock differs from the cluster time: check its time synchronisation"
             ),
             (true, false) => info!("this machine's clock is right again"),
@@ -368,7 +369,7 @@ impl RemoteShards {
             // One core that fails is no problem: the second request goes to the next one.
             let problem = match ask().or_else(|_| ask()).await {
                 Ok(Welcome { cluster, shards, level, clock_offset_ms }) => {
-                    self.note_clock_offset(clock_offset_ms);
+                    self.note_clock_offset(Millis::from_ms(clock_offset_ms));
                     self.level.send_replace(level);
                     self.problem.send_replace(None);
                     return JoinedCluster { cluster: ClusterId(cluster), shards };

@@ -12,6 +12,7 @@ use tracing::warn;
 use tributary_disk::Files;
 use tributary_proto::ShardId;
 use tributary_proto::link::ReportLoss;
+use tributary_time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The maximum number of loss reports that are kept. Beyond it, the oldest is forgotten.
@@ -46,10 +47,10 @@ impl ReportedLosses {
         self.reports.clone().unwrap_or_default()
     }
 
-    /// Adds a report that was sent at `sent_ms`. Its period ends at that time, or each repetition
+    /// Adds a report that was sent at `sent_at`. Its period ends at that time, or each repetition
     /// would be a new loss that lasts until the present.
-    pub(crate) async fn add(&mut self, mut report: ReportLoss, sent_ms: i64) {
-        report.to_ms = report.to_ms.min(sent_ms);
+    pub(crate) async fn add(&mut self, mut report: ReportLoss, sent_at: Timestamp) {
+        report.to_ms = report.to_ms.min(sent_at.as_ms());
         let mut reports = self.all().await;
         let is_retry = |last: &mut ReportLoss| {
             (last.shard, last.from_ms) == (report.shard, report.from_ms)
@@ -115,8 +116,8 @@ mod tests {
         disk.create_dir("edge").await.unwrap();
         let open = || ReportedLosses::new(disk.clone(), "edge", ShardId(0));
         for from_ms in 0..10 {
-            for sent_ms in [100, 200] {
-                open().add(report(from_ms, i64::MAX), sent_ms).await;
+            for sent_at in [100, 200].map(Timestamp::from_ms) {
+                open().add(report(from_ms, i64::MAX), sent_at).await;
             }
         }
         assert_eq!(
@@ -130,7 +131,7 @@ mod tests {
         let disk = Arc::new(MemoryDisk::new());
         disk.create_dir("edge").await.unwrap();
         let open = || ReportedLosses::new(disk.clone(), "edge", ShardId(0));
-        open().add(report(1, 2), 100).await;
+        open().add(report(1, 2), Timestamp::from_ms(100)).await;
 
         disk.fail(Fault { times: 3, ..Fault::always(Operation::Read) });
         assert_eq!(open().all().await, [report(1, 2)]);

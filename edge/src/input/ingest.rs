@@ -14,6 +14,7 @@ use tributary_otlp::{ClaimedCalls, Config, RequestDeltas};
 use tributary_proto::{EdgeId, ProducerId};
 use tributary_receivers::{IngestError, MemoryLimits, SourceOffset, SourceOffsets};
 use tributary_runtime::{Budget, Clock, Metric, Permit, off_runtime_if_large};
+use tributary_time::{NanoTimestamp, Timestamp};
 use tributary_wal::MAX_RECORD_BYTES;
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
@@ -30,7 +31,7 @@ use crate::totals::TotalsHandle;
 #[derive(Clone, Debug)]
 pub struct Sample {
     pub labels: Labels,
-    pub time_ms: i64,
+    pub time: Timestamp,
     pub value: f64,
 }
 
@@ -143,7 +144,7 @@ impl EdgeHandle {
     pub fn collect(&self) -> Vec<Metric> {
         self.metrics.queue_bytes.set(self.queue_bytes.used() as u64);
         self.metrics.model_calls_bytes.set(self.tenants.model_calls.bytes() as u64);
-        self.metrics.observe_time(self.clock.now_ms());
+        self.metrics.observe_time(self.clock.now());
         self.metrics.collect()
     }
 
@@ -178,8 +179,8 @@ impl EdgeHandle {
         delivery: SampleDelivery,
     ) -> Result<(), IngestError> {
         let mut request = RequestSamplesBuilder::new(tenant);
-        for Sample { labels, time_ms, value } in &samples {
-            request.add(&mut labels.iter().collect(), &[(*time_ms, (*value).into())]);
+        for Sample { labels, time, value } in &samples {
+            request.add(&mut labels.iter().collect(), &[(*time, (*value).into())]);
         }
         self.ingest_series(request.finish(), delivery).await
     }
@@ -254,7 +255,7 @@ impl EdgeHandle {
         &self,
         sender: &EdgeTenant,
         fingerprint: Fingerprint,
-        arrival_ns: u64,
+        arrival: NanoTimestamp,
         pending: PendingRequest,
         held_bytes: usize,
     ) -> Result<ReservedRecord, IngestError> {
@@ -264,7 +265,7 @@ impl EdgeHandle {
             tenant: sender.account.tenant.clone(),
             fingerprint,
             config: self.config.version,
-            arrival_ns,
+            arrival,
             uptime,
             answer,
             offset,

@@ -268,8 +268,8 @@ fn service_names(registry: &TenantRegistry, tenant: &Tenant) -> BTreeMap<String,
 }
 
 fn with_rules(usual: &Config, own: &MetricRules) -> Config {
-    let window_ms = usual.layout.window_ms();
-    let layout = own.bounds_ns.clone().and_then(|bounds| Layout::new(window_ms, bounds));
+    let window_width = usual.layout.window_width();
+    let layout = own.bounds_ns.clone().and_then(|bounds| Layout::new(window_width, bounds));
     Config {
         layout: layout.unwrap_or_else(|| usual.layout.clone()),
         dimensions: own.dimensions.as_ref().unwrap_or(&usual.dimensions).clone(),

@@ -9,6 +9,7 @@ use tributary_otlp::pod::{FindPod, PodKey, PodLookup};
 use tributary_otlp::{ClaimedCalls, OriginalName, ReceivedSpans, WalkError, Walked};
 use tributary_receivers::{ExportRequest, IngestError, Prepared};
 use tributary_runtime::injected_bugs::{self, InjectedBug};
+use tributary_time::NanoTimestamp;
 
 use crate::dedup::{Fingerprint, Registration, RegistrationGuard, Uptime};
 use crate::input::answer::TraceResponse;
@@ -52,9 +53,9 @@ impl EdgeHandle {
             Ok(new) => new,
             Err(retry) => return Ok(retry),
         };
-        let arrival_ns = self.clock.now_ns();
+        let arrival = self.clock.now_ns();
         let (walked, model_calls) =
-            match self.check_limits().and_then(|()| self.walk(&sender, request, arrival_ns)) {
+            match self.check_limits().and_then(|()| self.walk(&sender, request, arrival)) {
                 Ok(walked) => walked,
                 Err(error) => {
                     guard.refuse(error.clone());
@@ -85,7 +86,7 @@ impl EdgeHandle {
             model_calls: Some(model_calls),
             offset: request.offset,
         };
-        let record = self.reserve_request(&sender, fingerprint, arrival_ns, pending, 0)?;
+        let record = self.reserve_request(&sender, fingerprint, arrival, pending, 0)?;
         let commit = async move {
             sender.account.add(Volume::Spans, answer.accepted);
             self.write(&sender, record).await.map(|()| answer)
@@ -134,12 +135,12 @@ impl EdgeHandle {
         &self,
         sender: &EdgeTenant,
         request: &ExportRequest,
-        arrival_ns: u64,
+        arrival: NanoTimestamp,
     ) -> Result<(Walked, ClaimedCalls), IngestError> {
         let find_pod = |key: PodKey<'_>| self.pods.as_ref()?.find(key, request.sender);
         let pods = self.pods.is_some().then_some::<FindPod<'_>>(&find_pod);
         let tenant = &request.tenant;
-        let spans = ReceivedSpans { bytes: &request.body, tenant, arrival_ns, pods };
+        let spans = ReceivedSpans { bytes: &request.body, tenant, arrival, pods };
         let mut claimed = ClaimedCalls::new(self.tenants.model_calls.clone(), tenant.clone());
         let walked = sender.walkers.with_walker(|walker| walker.walk_request(spans, &mut claimed));
         walked.map(|walked| (walked, claimed)).map_err(|error| match error {

@@ -7,6 +7,7 @@ use tributary_raft::ReplicatedStore;
 use tributary_receivers::Commit;
 use tributary_runtime::Clock;
 use tributary_store::Options as StoreOptions;
+use tributary_time::NanoTimestamp;
 
 use super::*;
 use crate::edge::{BootIdentity, Edge};
@@ -21,7 +22,7 @@ struct ResendingClock {
 }
 
 impl Clock for ResendingClock {
-    fn now_ns(&self) -> u64 {
+    fn now_ns(&self) -> NanoTimestamp {
         if let Some(handle) = self.handle.get() {
             let mut second = self.second.lock();
             assert!(second.is_none(), "a duplicate does not read the clock");
@@ -30,7 +31,7 @@ impl Clock for ResendingClock {
             assert!(prepared.is_retry, "it waits for the first");
             *second = Some(prepared.commit);
         }
-        1_700_000_000_000_000_000
+        NanoTimestamp::from_ns(1_700_000_000_000_000_000)
     }
 }
 

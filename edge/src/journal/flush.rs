@@ -7,6 +7,7 @@ use tracing::warn;
 use tributary_model::DeltaSet;
 use tributary_otlp::GroupTable;
 use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
+use tributary_time::Timestamp;
 use tributary_wal::Index;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -36,7 +37,7 @@ impl Flush {
     /// Encodes the flush's batches, exactly as many for each shard as its record states.
     pub(crate) fn encode(self) -> FlushedBatches {
         let Flush { at, record, windows, groups } = self;
-        let FlushRecord { producer, watermark_ms, last_seqs, known_series, batches, .. } = record;
+        let FlushRecord { producer, watermark, last_seqs, known_series, batches, .. } = record;
         let mut series = windows.series();
         // If damaged requests are missing, the bits belong to other series. All keep their labels.
         let has_grown = !known_series.is_empty() && known_series.len() != series.len();
@@ -62,8 +63,8 @@ impl Flush {
             for (number, payload) in (1..=count).zip(shard_payloads) {
                 let seq = Seq(last_seq.0 + u64::from(number));
                 // The windows are complete once the last batch is there.
-                let watermark_ms = if number == count { watermark_ms } else { i64::MIN };
-                flushed.push(batch(producer, shard, seq, watermark_ms, payload));
+                let watermark = if number == count { watermark } else { Timestamp::MIN };
+                flushed.push(batch(producer, shard, seq, watermark, payload));
             }
         }
         if !payloads.is_empty() {
@@ -78,9 +79,10 @@ pub(crate) fn batch(
     producer: ProducerId,
     shard: ShardId,
     seq: Seq,
-    watermark_ms: i64,
+    watermark: Timestamp,
     payload: Vec<u8>,
 ) -> DeltaBatch {
     let digest = Digest(xxh3_128(&payload));
+    let watermark_ms = watermark.as_ms();
     DeltaBatch { producer, shard, seq, digest, watermark_ms, payload: Bytes::from(payload) }
 }

@@ -19,6 +19,7 @@ use tributary_model::{Layout, LayoutId, RequestSamples, SampleRow, WindowEnd};
 use tributary_otlp::{GroupIndex, GroupNumber, GroupTable, RequestDeltas, Totals, WindowDeltas};
 use tributary_proto::{ProducerId, Seq, ShardId};
 use tributary_receivers::SourceOffsets;
+use tributary_time::{Millis, Timestamp};
 use tributary_wal::Index;
 
 use crate::journal::flush::{Flush, FlushedBatches};
@@ -39,7 +40,7 @@ pub(crate) struct JournalState {
     /// The flushes whose batches are not in the outbox yet. The key is the flush's index in the
     /// journal, and the value is the first record that is needed to derive it again.
     unstored: BTreeMap<Index, Index>,
-    running_ms: i64,
+    running: Millis,
     /// Whether the replay has passed damaged records.
     is_damaged: bool,
     /// Deltas that were dropped because a damaged record may have been the flush that sent them.
@@ -64,7 +65,7 @@ struct ProducerState {
     /// The last batch number given to each shard.
     last_seqs: LastSeqs,
     /// The watermark of the producer's last flush, or `None` if it had none.
-    watermark_ms: Option<i64>,
+    watermark: Option<Timestamp>,
     last_flushes: LastFlushes,
     totals: Totals,
     /// True if journal records from this producer's lifetime are damaged, so that its batches may
@@ -80,7 +81,7 @@ impl JournalState {
             producers: BTreeMap::new(),
             defined: HashMap::new(),
             unstored: BTreeMap::new(),
-            running_ms: 0,
+            running: Millis::ZERO,
             is_damaged: false,
             dropped_deltas: 0,
             keeps_totals: false,
@@ -160,18 +161,18 @@ impl JournalState {
         &self,
         producer: ProducerId,
         bytes: usize,
-        until_ms: i64,
-    ) -> Option<i64> {
+        until: Timestamp,
+    ) -> Option<Timestamp> {
         let state = self.producers.get(&producer).filter(|state| !state.is_damaged)?;
-        let watermark_ms = state.watermark_ms.unwrap_or(i64::MIN);
-        let part = state.open.deltas().part(bytes, WindowEnd(watermark_ms), WindowEnd(until_ms));
-        part.map(|end| end.0)
+        let watermark = state.watermark.unwrap_or(Timestamp::MIN);
+        let part = state.open.deltas().part(bytes, WindowEnd::at(watermark), WindowEnd::at(until));
+        part.map(WindowEnd::timestamp)
     }
 
     /// The end of a producer's first open window.
-    pub(crate) fn first_open(&self, producer: ProducerId) -> Option<i64> {
+    pub(crate) fn first_open(&self, producer: ProducerId) -> Option<Timestamp> {
         let state = self.producers.get(&producer)?;
-        state.open.deltas().window_ends().next().map(|end| end.0)
+        state.open.deltas().window_ends().next().map(WindowEnd::timestamp)
     }
 
     /// The record for a flush of a producer's windows to this number of shards, or `None` if there
@@ -182,12 +183,12 @@ impl JournalState {
         &self,
         producer: ProducerId,
         scope: FlushScope,
-        watermark_ms: i64,
+        watermark: Timestamp,
         shards: u16,
         mut is_known: impl FnMut(&SampleRow<'_>) -> bool,
     ) -> Option<FlushRecord> {
         let state = self.producers.get(&producer);
-        let state = state.filter(|state| state.open.would_take(scope, watermark_ms))?;
+        let state = state.filter(|state| state.open.would_take(scope, watermark))?;
         let mut series = state.open.series();
         for row in &mut series {
             row.is_known = is_known(row);
@@ -196,14 +197,14 @@ impl JournalState {
         if !known_series.contains(&true) {
             known_series.clear();
         }
-        let counts = state.open.batch_counts(scope, watermark_ms, &series, shards, &self.groups);
+        let counts = state.open.batch_counts(scope, watermark, &series, shards, &self.groups);
         // A shard that has the number of a damaged producer's first batch may have counted the
         // others with it.
         let limited = |(shard, count)| (ShardId(shard), if state.is_damaged { 1 } else { count });
         Some(FlushRecord {
             producer,
             scope,
-            watermark_ms,
+            watermark,
             last_seqs: padded(&state.last_seqs, shards.into()),
             known_series,
             batches: counts.into_iter().map(limited).collect(),
@@ -298,10 +299,10 @@ impl JournalState {
         self.producers.get(&producer).map_or(0, |state| state.open.bytes())
     }
 
-    /// The memory of a producer's open windows that end at or before `until_ms`.
-    pub(crate) fn open_bytes_until(&self, producer: ProducerId, until_ms: i64) -> usize {
+    /// The memory of a producer's open windows that end at or before `until`.
+    pub(crate) fn open_bytes_until(&self, producer: ProducerId, until: Timestamp) -> usize {
         let state = self.producers.get(&producer);
-        state.map_or(0, |state| state.open.deltas().bytes_until(WindowEnd(until_ms)))
+        state.map_or(0, |state| state.open.deltas().bytes_until(WindowEnd::at(until)))
     }
 
     pub(crate) fn totals_bytes(&self) -> usize {
@@ -317,23 +318,23 @@ impl JournalState {
     /// Sets how long the edge has run. Idle times of groups are measured by it, since the clock may
     /// step.
     pub(crate) fn set_running_time(&mut self, running: Duration) {
-        self.running_ms = whole_ms(running);
+        self.running = Millis::from_duration(running);
     }
 
     /// Removes the groups that received nothing for `idle`, and returns how many.
     pub(crate) fn retire(&mut self, idle: Duration) -> usize {
-        let since_ms = self.running_ms.saturating_sub(whole_ms(idle));
+        let since = self.running.saturating_sub(Millis::from_duration(idle));
         let mut used = BTreeSet::new();
         for state in self.producers.values_mut() {
             used.extend(state.open.deltas().slots());
-            state.totals.retain(|slot| {
-                used.contains(&slot) || state.last_flushes.has_since(slot, since_ms)
-            });
+            state
+                .totals
+                .retain(|slot| used.contains(&slot) || state.last_flushes.has_since(slot, since));
         }
         let producers = &self.producers;
         self.groups.retire(|slot| {
             used.contains(&slot)
-                || producers.values().any(|state| state.last_flushes.has_since(slot, since_ms))
+                || producers.values().any(|state| state.last_flushes.has_since(slot, since))
         })
     }
 
@@ -367,13 +368,13 @@ impl JournalState {
     /// Applies the flush whose record has the index `at`.
     pub(crate) fn flush(&mut self, at: Index, record: FlushRecord) -> Flush {
         self.set_last_seqs(record.producer, &record.last_seqs);
-        let running_ms = self.running_ms;
+        let running = self.running;
         let keeps_totals = self.keeps_totals;
         let state = self.producer(record.producer);
         state.last_seqs = last_seqs_after(&record);
-        state.watermark_ms = Some(record.watermark_ms);
-        let windows = state.open.take(record.scope, record.watermark_ms);
-        state.last_flushes.record(windows.deltas(), running_ms);
+        state.watermark = Some(record.watermark);
+        let windows = state.open.take(record.scope, record.watermark);
+        state.last_flushes.record(windows.deltas(), running);
         if keeps_totals {
             state.totals.add(windows.deltas());
         }
@@ -425,10 +426,6 @@ impl ProducerState {
     fn restore_in_doubt(&mut self) {
         self.open.absorb(std::mem::take(&mut self.in_doubt));
     }
-}
-
-fn whole_ms(time: Duration) -> i64 {
-    i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// Returns the last batch numbers, padded with zeros to one for each shard. A producer that was

@@ -6,6 +6,7 @@ use std::fmt::Write;
 use tributary_model::{BATCH_TARGET_BYTES, DeltaSet, Group, Tenant};
 use tributary_otlp::ConfigVersion;
 use tributary_proto::{BootId, DeltaBatch, EdgeId};
+use tributary_time::{Millis, NanoTimestamp, Timestamp};
 
 use super::*;
 use crate::dedup::{Fingerprint, Uptime};
@@ -13,7 +14,7 @@ use crate::input::answer::TraceResponse;
 use crate::journal::record::RequestHeader;
 
 const SHARDS: u16 = 4;
-const ENDED: FlushScope = FlushScope::Ended { ahead_ms: 30_000 };
+const ENDED: FlushScope = FlushScope::Ended { ahead: Millis::from_secs(30) };
 
 /// An edge with a journal in memory and the state that follows from it.
 struct TestEdge {
@@ -71,7 +72,7 @@ fn request(boot: u8, spans: &[(&str, i64)]) -> Record {
         tenant: Tenant::default(),
         fingerprint: Fingerprint(1),
         config: ConfigVersion(1),
-        arrival_ns: 1,
+        arrival: NanoTimestamp::from_ns(1),
         uptime: Uptime(1),
         answer,
     };
@@ -111,9 +112,13 @@ impl TestEdge {
     fn flush(&mut self, boot: u8, scope: FlushScope, to_s: i64) -> Option<Index> {
         let to = if scope == FlushScope::All { "whole".into() } else { format!("to {to_s}") };
         let what = format!("flush {boot} {to}");
-        let Some(flush) =
-            self.state.prepare_flush(producer(boot), scope, to_s * 1000, SHARDS, |_| false)
-        else {
+        let Some(flush) = self.state.prepare_flush(
+            producer(boot),
+            scope,
+            Timestamp::from_secs(to_s),
+            SHARDS,
+            |_| false,
+        ) else {
             writeln!(self.script, "- {what}: nothing to take").unwrap();
             return None;
         };
@@ -301,11 +306,15 @@ fn many_samples_are_cut_into_parts() {
     let long = "x".repeat(10_000);
     let mut samples = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
     for number in 0..1000 {
-        samples.add(&mut vec![("a", &number.to_string()), ("b", &long)], &[(1, 1.0.into())]);
+        samples.add(
+            &mut vec![("a", &number.to_string()), ("b", &long)],
+            &[(Timestamp::from_ms(1), 1.0.into())],
+        );
     }
     state.merge_samples(Index(1), producer(1), samples.finish());
-    let flush =
-        state.prepare_flush(producer(1), ENDED, 0, SHARDS, |_| false).expect("there are samples");
+    let flush = state
+        .prepare_flush(producer(1), ENDED, Timestamp::EPOCH, SHARDS, |_| false)
+        .expect("there are samples");
     let largest =
         state.flush(Index(2), flush).encode().iter().map(|batch| batch.payload.len()).max();
     assert!(largest.is_some_and(|bytes| bytes < 2 * BATCH_TARGET_BYTES), "{largest:?}");
@@ -317,12 +326,13 @@ fn many_points_of_one_series_are_cut_into_parts() {
     for request in 0..40 {
         let mut samples = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
         let times = request * 10_000..(request + 1) * 10_000;
-        samples
-            .add(&mut vec![("a", "b")], &times.map(|time| (time, 1.0.into())).collect::<Vec<_>>());
+        let points: Vec<_> = times.map(|ms| (Timestamp::from_ms(ms), 1.0.into())).collect();
+        samples.add(&mut vec![("a", "b")], &points);
         state.merge_samples(Index(request as u64), producer(1), samples.finish());
     }
-    let flush =
-        state.prepare_flush(producer(1), ENDED, 0, SHARDS, |_| false).expect("there are samples");
+    let flush = state
+        .prepare_flush(producer(1), ENDED, Timestamp::EPOCH, SHARDS, |_| false)
+        .expect("there are samples");
     let mut merged = DeltaSet::default();
     for batch in state.flush(Index(40), flush).encode() {
         assert!(batch.payload.len() < 2 * BATCH_TARGET_BYTES);
@@ -337,7 +347,10 @@ fn a_replay_leaves_out_the_same_labels_unless_a_request_is_missing() {
     let requests = ["a", "b"].map(|job| {
         let mut samples = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
         for number in 0..20 {
-            samples.add(&mut vec![("job", job), ("n", &number.to_string())], &[(1, 1.0.into())]);
+            samples.add(
+                &mut vec![("job", job), ("n", &number.to_string())],
+                &[(Timestamp::from_ms(1), 1.0.into())],
+            );
         }
         samples.finish()
     });
@@ -350,7 +363,9 @@ fn a_replay_leaves_out_the_same_labels_unless_a_request_is_missing() {
     };
     let mut live = with(&requests);
     let is_known = |row: &SampleRow<'_>| row.labels.contains(&b'a');
-    let flush = live.prepare_flush(producer(1), ENDED, 0, SHARDS, is_known).expect("has samples");
+    let flush = live
+        .prepare_flush(producer(1), ENDED, Timestamp::EPOCH, SHARDS, is_known)
+        .expect("has samples");
     let record = Record::decode(&Record::Flush(flush.clone()).encode().into()).unwrap();
     let replayed = |requests| with(requests).apply(Index(3), record.clone()).unwrap().unwrap();
     let has_all_labels = |batch: &DeltaBatch| DeltaSet::decode(&batch.payload).is_ok();
@@ -388,8 +403,9 @@ fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the
         state.apply(Index(1), Record::Definitions(define.clone())).unwrap();
         state.apply(Index(2), Record::decode(&header.record(&deltas)).unwrap()).unwrap();
     }
-    let flush =
-        live.prepare_flush(producer(1), ENDED, 10_000, SHARDS, |_| false).expect("has data");
+    let flush = live
+        .prepare_flush(producer(1), ENDED, Timestamp::from_secs(10), SHARDS, |_| false)
+        .expect("has data");
     let again = replayed.apply(Index(3), Record::Flush(flush.clone())).unwrap();
     let batches = live.flush(Index(3), flush).encode();
     assert!(again.as_ref() == Some(&batches));
@@ -417,7 +433,7 @@ fn a_flush_without_data_has_no_batches_and_needs_no_ack() {
     let flush = FlushRecord {
         producer: producer(1),
         scope: FlushScope::All,
-        watermark_ms: 0,
+        watermark: Timestamp::EPOCH,
         last_seqs: last_seqs.clone(),
         known_series: Vec::new(),
         batches: BTreeMap::new(),
@@ -562,7 +578,7 @@ fn windows_open_at_damage_at_the_journals_end_are_sent_with_the_next_number() {
     let damaged = edge.flush(1, ENDED, 10).expect("a window ended");
     edge.request(1, &[("cart", 20)]);
     let (mut next, _) = replay_without(&edge, &[damaged]);
-    let part_end = next.state.first_part_end(producer(1), 1, i64::MAX);
+    let part_end = next.state.first_part_end(producer(1), 1, Timestamp::MAX);
     assert_eq!(part_end, None, "further parts would get later numbers");
     let whole = next.flush(1, FlushScope::All, 0).expect("windows are open");
     let name = |batch: &DeltaBatch| (batch.shard, batch.seq);

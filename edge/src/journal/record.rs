@@ -20,6 +20,7 @@ use tributary_model::{Group, Layout, RequestSamples, Tenant};
 use tributary_otlp::{ConfigVersion, GroupNumber, RequestDeltas};
 use tributary_proto::{ProducerId, Seq, ShardId};
 use tributary_receivers::SourceOffset;
+use tributary_time::{Millis, NanoTimestamp, Timestamp};
 use tributary_wal::Index;
 
 use crate::dedup::{Fingerprint, Uptime};
@@ -78,7 +79,7 @@ pub(crate) struct RequestHeader {
     /// Hash of the tenant and the decompressed body, by which a repeated request is recognized.
     pub(crate) fingerprint: Fingerprint,
     pub(crate) config: ConfigVersion,
-    pub(crate) arrival_ns: u64,
+    pub(crate) arrival: NanoTimestamp,
     /// The edge's uptime when the request arrived, from which the expiry of the fingerprint is
     /// measured.
     pub(crate) uptime: Uptime,
@@ -90,7 +91,7 @@ pub(crate) struct RequestHeader {
 pub(crate) struct FlushRecord {
     pub(crate) producer: ProducerId,
     pub(crate) scope: FlushScope,
-    pub(crate) watermark_ms: i64,
+    pub(crate) watermark: Timestamp,
     /// The last batch number given to each shard before this flush.
     pub(crate) last_seqs: LastSeqs,
     /// For each series of each request in this flush, whether its shard had the labels already. It
@@ -125,9 +126,9 @@ pub(crate) struct ProducerCheckpoint {
 /// The subset of a producer's open windows that a flush contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FlushScope {
-    /// Windows that end at or before the watermark, and those that end more than `ahead_ms` after
+    /// Windows that end at or before the watermark, and those that end more than `ahead` after
     /// it: otherwise a span with a time in the future would keep the journal from being trimmed.
-    Ended { ahead_ms: i64 },
+    Ended { ahead: Millis },
     /// Only the oldest ended windows, up to the watermark. It is used if all ended windows together
     /// would make batches that are too large.
     FirstPart,
@@ -270,7 +271,7 @@ impl RequestHeader {
         w.str(self.tenant.as_str());
         w.fixed(self.fingerprint.0.to_le_bytes());
         w.varint_u64(self.config.0);
-        w.varint_u64(self.arrival_ns);
+        w.varint_u64(self.arrival.as_ns());
         w.varint_u64(self.uptime.0);
         let TraceResponse { accepted, late, future } = self.answer;
         for spans in [accepted, late, future] {
@@ -287,7 +288,7 @@ impl RequestHeader {
             tenant: Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?,
             fingerprint: Fingerprint(u128::from_le_bytes(r.fixed()?)),
             config: ConfigVersion(r.varint()?),
-            arrival_ns: r.varint()?,
+            arrival: NanoTimestamp::from_ns(r.varint()?),
             uptime: Uptime(r.varint()?),
             answer: TraceResponse { accepted: r.varint()?, late: r.varint()?, future: r.varint()? },
             offset: if kind == REQUEST_WITH_OFFSET { Some(SourceOffset::decode(r)?) } else { None },
@@ -299,7 +300,7 @@ impl FlushRecord {
     fn encode(&self, w: &mut Writer) {
         w.fixed(self.producer.to_bytes());
         self.scope.encode(w);
-        w.signed(self.watermark_ms);
+        w.signed(self.watermark.as_ms());
         encode_last_seqs(&self.last_seqs, w);
         encode_bits(&self.known_series, w);
         w.varint(self.batches.len() as u64);
@@ -313,7 +314,7 @@ impl FlushRecord {
         Ok(FlushRecord {
             producer: producer(r)?,
             scope: FlushScope::decode(r)?,
-            watermark_ms: r.signed()?,
+            watermark: Timestamp::from_ms(r.signed()?),
             last_seqs: decode_last_seqs(r)?,
             known_series: decode_bits(r)?,
             batches: batch_counts(r)?,
@@ -369,9 +370,9 @@ const FIRST_PART: u8 = 3;
 impl FlushScope {
     fn encode(self, w: &mut Writer) {
         match self {
-            FlushScope::Ended { ahead_ms } => {
+            FlushScope::Ended { ahead } => {
                 w.u8(ENDED);
-                w.signed(ahead_ms);
+                w.signed(ahead.as_ms());
             }
             FlushScope::FirstPart => w.u8(FIRST_PART),
             FlushScope::All => w.u8(ALL),
@@ -380,7 +381,7 @@ impl FlushScope {
 
     fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         match r.u8()? {
-            ENDED => Ok(FlushScope::Ended { ahead_ms: r.signed()? }),
+            ENDED => Ok(FlushScope::Ended { ahead: Millis::from_ms(r.signed()?) }),
             ALL => Ok(FlushScope::All),
             FIRST_PART => Ok(FlushScope::FirstPart),
             _ => Err(DecodeError::Bad("scope of a flush")),
@@ -450,7 +451,8 @@ mod tests {
             let last_seqs = last_seqs.clone();
             let batches = batches.clone();
             let known_series: Vec<_> = (0..9).map(|at| at % 4 == 0).collect();
-            FlushRecord { producer, scope, watermark_ms: -1, last_seqs, known_series, batches }
+            let watermark = Timestamp::from_ms(-1);
+            FlushRecord { producer, scope, watermark, last_seqs, known_series, batches }
         };
         let checkpoint =
             |is_damaged| ProducerCheckpoint { producer, is_damaged, last_seqs: last_seqs.clone() };
@@ -464,14 +466,14 @@ mod tests {
         };
         let groups =
             vec![GroupDefinition { number: GroupNumber(300), tenant: Tenant::default(), group }];
-        let layouts = vec![Layout::new(10_000, vec![5, 9]).expect("ascends")];
+        let layouts = vec![Layout::new(Millis::from_secs(10), vec![5, 9]).expect("ascends")];
         let header = RequestHeader {
             offset: None,
             producer,
             tenant: Tenant::default(),
             fingerprint: Fingerprint(0x0102),
             config: ConfigVersion(7),
-            arrival_ns: 1_700_000_000_000_000_000,
+            arrival: NanoTimestamp::from_ns(1_700_000_000_000_000_000),
             uptime: Uptime(5000),
             answer: TraceResponse { accepted: 1, late: 2, future: 300 },
         };
@@ -489,14 +491,14 @@ mod tests {
         );
         let request = Record::decode(&header.record(&deltas)).expect("its own");
         let mut content = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
-        content.add(&mut vec![("a", "b")], &[(1, 2.0.into())]);
+        content.add(&mut vec![("a", "b")], &[(Timestamp::from_ms(1), 2.0.into())]);
         let content = content.finish();
         [
             Record::Boot { producer },
             Record::Definitions(DefinitionsRecord { producer, layouts, groups }),
             request,
             Record::Samples { producer, content },
-            Record::Flush(flush(FlushScope::Ended { ahead_ms: 30_000 })),
+            Record::Flush(flush(FlushScope::Ended { ahead: Millis::from_secs(30) })),
             Record::Flush(flush(FlushScope::All)),
             Record::Flush(flush(FlushScope::FirstPart)),
             Record::Checkpoint(JournalCheckpoint {
@@ -529,7 +531,7 @@ mod tests {
 
     #[test]
     fn the_encoding_of_offsets_does_not_change() {
-        let offset = SourceOffset { partition: 1, offset: 300, time_ms: 2 };
+        let offset = SourceOffset { partition: 1, offset: 300, time: Timestamp::from_ms(2) };
         let pinned = "0100000000000000ac0204";
         let [_, _, Record::Request(mut request), ..] = records() else { panic!("no request") };
         request.header.offset = Some(offset);

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use tributary_model::{Layout, RequestSamples, SampleRow, WindowEnd};
 use tributary_otlp::{GroupTable, RequestDeltas, WindowDeltas};
+use tributary_time::Timestamp;
 use tributary_wal::Index;
 
 use crate::journal::record::FlushScope;
@@ -61,9 +62,9 @@ impl OpenWindows {
     }
 
     /// Whether a flush would contain anything.
-    pub(crate) fn would_take(&self, scope: FlushScope, watermark_ms: i64) -> bool {
+    pub(crate) fn would_take(&self, scope: FlushScope, watermark: Timestamp) -> bool {
         self.first_with_samples.is_some()
-            || self.first.keys().any(|end| takes(scope, watermark_ms, *end))
+            || self.first.keys().any(|end| takes(scope, watermark, *end))
     }
 
     /// The series of all requests, in the order of the journal.
@@ -81,30 +82,30 @@ impl OpenWindows {
     pub(crate) fn batch_counts(
         &self,
         scope: FlushScope,
-        watermark_ms: i64,
+        watermark: Timestamp,
         series: &[SampleRow<'_>],
         shards: u16,
         groups: &GroupTable,
     ) -> BTreeMap<u16, u32> {
-        self.deltas.batch_counts(|end| takes(scope, watermark_ms, end), series, shards, groups)
+        self.deltas.batch_counts(|end| takes(scope, watermark, end), series, shards, groups)
     }
 
     /// Removes and returns what a flush contains.
-    pub(crate) fn take(&mut self, scope: FlushScope, watermark_ms: i64) -> OpenWindows {
+    pub(crate) fn take(&mut self, scope: FlushScope, watermark: Timestamp) -> OpenWindows {
         OpenWindows {
-            deltas: self.deltas.take(|end| takes(scope, watermark_ms, end)),
+            deltas: self.deltas.take(|end| takes(scope, watermark, end)),
             samples: std::mem::take(&mut self.samples),
-            first: self.first.extract_if(.., |end, _| takes(scope, watermark_ms, *end)).collect(),
+            first: self.first.extract_if(.., |end, _| takes(scope, watermark, *end)).collect(),
             first_with_samples: self.first_with_samples.take(),
         }
     }
 }
 
-fn takes(scope: FlushScope, watermark_ms: i64, end: WindowEnd) -> bool {
-    let has_ended = end.0 <= watermark_ms;
+fn takes(scope: FlushScope, watermark: Timestamp, end: WindowEnd) -> bool {
+    let has_ended = end.timestamp() <= watermark;
     match scope {
-        FlushScope::Ended { ahead_ms } => {
-            has_ended || end.0 > watermark_ms.saturating_add(ahead_ms)
+        FlushScope::Ended { ahead } => {
+            has_ended || end.timestamp() > watermark.saturating_add(ahead)
         }
         FlushScope::FirstPart => has_ended,
         FlushScope::All => true,
@@ -115,6 +116,7 @@ fn takes(scope: FlushScope, watermark_ms: i64, end: WindowEnd) -> bool {
 mod tests {
     use tributary_model::Tenant;
     use tributary_otlp::{GroupIndex, GroupNumber};
+    use tributary_time::Millis;
 
     use super::*;
 
@@ -136,21 +138,21 @@ mod tests {
         open.merge(Index(at), &Layout::default(), &request(ends));
     }
 
-    const ENDED: FlushScope = FlushScope::Ended { ahead_ms: 30_000 };
+    const ENDED: FlushScope = FlushScope::Ended { ahead: Millis::from_secs(30) };
 
     #[test]
     fn a_flush_takes_ended_windows_and_those_far_ahead() {
         let mut open = OpenWindows::default();
         merge(&mut open, 5, &[10_000, 20_000]);
         merge(&mut open, 6, &[20_000, 30_000, 600_000]);
-        let taken = open.take(ENDED, 20_000);
+        let taken = open.take(ENDED, Timestamp::from_secs(20));
         assert_eq!(taken.first_needed(), Some(Index(5)));
         let ends: Vec<_> = taken.deltas.window_ends().map(|end| end.0).collect();
         assert_eq!(ends, [10_000, 20_000, 600_000]);
         assert_eq!(open.first_needed(), Some(Index(6)));
-        assert!(!open.would_take(ENDED, 20_000));
-        assert_eq!(open.take(ENDED, 20_000).first_needed(), None);
-        assert_eq!(open.take(FlushScope::All, i64::MIN).first_needed(), Some(Index(6)));
+        assert!(!open.would_take(ENDED, Timestamp::from_secs(20)));
+        assert_eq!(open.take(ENDED, Timestamp::from_secs(20)).first_needed(), None);
+        assert_eq!(open.take(FlushScope::All, Timestamp::MIN).first_needed(), Some(Index(6)));
         assert!(open.is_empty() && open.first_needed().is_none());
     }
 
@@ -161,7 +163,7 @@ mod tests {
         let part = open.deltas().part(1, WindowEnd(i64::MIN), WindowEnd(20_000));
         assert_eq!(part, Some(WindowEnd(10_000)), "one window is always taken");
         assert_eq!(open.deltas().part(1 << 20, WindowEnd(i64::MIN), WindowEnd(20_000)), None);
-        let taken = open.take(FlushScope::FirstPart, 10_000);
+        let taken = open.take(FlushScope::FirstPart, Timestamp::from_secs(10));
         let ends =
             |deltas: &WindowDeltas| deltas.window_ends().map(|end| end.0).collect::<Vec<_>>();
         assert_eq!(
@@ -188,11 +190,15 @@ mod tests {
     fn samples_go_with_the_next_flush() {
         let mut open = OpenWindows::default();
         let mut with_sample = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
-        with_sample.add(&mut vec![("__name__", "up")], &[(1, 1.0.into())]);
+        with_sample.add(&mut vec![("__name__", "up")], &[(Timestamp::from_ms(1), 1.0.into())]);
         open.merge_samples(Index(3), with_sample.finish());
         assert_eq!(open.first_needed(), Some(Index(3)));
-        assert_eq!(open.batch_counts(ENDED, 0, &open.series(), 4, &GroupTable::new(1)).len(), 1);
-        assert_eq!(open.take(ENDED, 0).series().len(), 1);
+        assert_eq!(
+            open.batch_counts(ENDED, Timestamp::EPOCH, &open.series(), 4, &GroupTable::new(1))
+                .len(),
+            1
+        );
+        assert_eq!(open.take(ENDED, Timestamp::EPOCH).series().len(), 1);
         assert!(open.is_empty());
     }
 }

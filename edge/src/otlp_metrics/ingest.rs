@@ -55,8 +55,8 @@ impl EdgeHandle {
                 offset: request.offset,
             };
             let held_bytes = samples.bytes();
-            let now_ns = self.clock.now_ns();
-            (Some(self.reserve_request(&sender, fingerprint, now_ns, pending, held_bytes)?), None)
+            let arrival = self.clock.now_ns();
+            (Some(self.reserve_request(&sender, fingerprint, arrival, pending, held_bytes)?), None)
         };
         let commit = async move {
             self.write_parts(&sender, samples, SampleDelivery::WithWindow).await?;
@@ -93,9 +93,9 @@ impl EdgeHandle {
         self.check_limits()?;
         let body = &request.body;
         let config = &sender.walkers.config;
-        let now_ms = self.clock.now_ms();
+        let now = self.clock.now();
         let checks =
-            SeriesChecks::new(&sender.account, &sender.limits, now_ms, sender.sample_retention)
+            SeriesChecks::new(&sender.account, &sender.limits, now, sender.sample_retention)
                 .with_deltas(sender.delta_retention);
         RequestSeries::read(
             body,
@@ -103,7 +103,7 @@ impl EdgeHandle {
             checks,
             &self.tenants.groups,
             &config.layout,
-            now_ms,
+            now,
             charge,
         )
     }

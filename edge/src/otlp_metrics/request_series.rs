@@ -11,6 +11,7 @@ use tributary_otlp::metrics::{
 };
 use tributary_otlp::{GroupTable, RequestDeltas};
 use tributary_receivers::IngestError;
+use tributary_time::{NanoTimestamp, Timestamp};
 
 use super::delta_groups::DeltaGroups;
 use super::tenant_metrics::TenantMetrics;
@@ -34,7 +35,7 @@ struct Collector<'a> {
     checks: SeriesChecks<'a>,
     groups: &'a GroupTable,
     layout: &'a Layout,
-    now_ms: i64,
+    now: Timestamp,
     full_parts: Vec<RequestSamples>,
     /// The part of the samples that is being filled.
     samples: RequestSamplesBuilder,
@@ -54,7 +55,7 @@ impl RequestSeries {
         checks: SeriesChecks<'_>,
         groups: &GroupTable,
         layout: &Layout,
-        now_ms: i64,
+        now: Timestamp,
         charge: &mut RateCharge,
     ) -> Result<Self, IngestError> {
         let samples = RequestSamplesBuilder::new(checks.tenant());
@@ -65,7 +66,7 @@ impl RequestSeries {
             checks,
             groups,
             layout,
-            now_ms,
+            now,
             full_parts: Vec::new(),
             samples,
             part_bytes: 0,
@@ -104,13 +105,18 @@ impl SeriesSink for Collector<'_> {
         self.tenant.memory_limits.allows(held, more)
     }
 
-    fn accepts_time(&mut self, time_ns: u64, temporality: Temporality, series: usize) -> bool {
-        self.checks.is_storable(milliseconds(time_ns), temporality, series as u64)
+    fn accepts_time(
+        &mut self,
+        time: NanoTimestamp,
+        temporality: Temporality,
+        series: usize,
+    ) -> bool {
+        self.checks.is_storable(time.to_timestamp(), temporality, series as u64)
     }
 
     fn add(
         &mut self,
-        time_ns: u64,
+        time: NanoTimestamp,
         temporality: Temporality,
         series: &[PointSeries<'_>],
         bytes: usize,
@@ -120,20 +126,20 @@ impl SeriesSink for Collector<'_> {
         }
         self.part_bytes += bytes;
         match temporality {
-            Temporality::Cumulative => self.add_samples(milliseconds(time_ns), series),
-            Temporality::Delta => self.add_deltas(self.layout.window(time_ns), series),
+            Temporality::Cumulative => self.add_samples(time.to_timestamp(), series),
+            Temporality::Delta => self.add_deltas(self.layout.window(time), series),
         }
     }
 
     fn describe(&mut self, mut metadata: Metadata) {
-        if !self.tenant.is_due(&metadata.metric, self.now_ms) {
+        if !self.tenant.is_due(&metadata.metric, self.now) {
             return;
         }
         for text in [&mut metadata.metric, &mut metadata.help, &mut metadata.unit] {
             text.truncate(text.floor_char_boundary(Limit::LABEL_VALUE_LENGTH.allowed));
             self.part_bytes += text.len();
         }
-        self.samples.add(&mut metadata.labels().iter().collect(), &[(self.now_ms, 1.0.into())]);
+        self.samples.add(&mut metadata.labels().iter().collect(), &[(self.now, 1.0.into())]);
     }
 
     fn reject(&mut self, reason: &'static str, points: u64, problem: &dyn Display, metric: &str) {
@@ -149,11 +155,11 @@ impl SeriesSink for Collector<'_> {
 }
 
 impl Collector<'_> {
-    fn add_samples(&mut self, time_ms: i64, point_series: &[PointSeries<'_>]) -> bool {
+    fn add_samples(&mut self, time: Timestamp, point_series: &[PointSeries<'_>]) -> bool {
         let mut has_all = true;
         for series in point_series {
             let mut labels = series.labels();
-            let sample = (time_ms, series.value.map_or(SampleValue::STALE, SampleValue::from));
+            let sample = (time, series.value.map_or(SampleValue::STALE, SampleValue::from));
             if self.checks.add(&mut self.samples, &mut labels, &[sample]) {
                 self.checks.add_exemplars(&mut self.samples, &labels, series.exemplars);
             } else {
@@ -191,8 +197,4 @@ impl Collector<'_> {
         }
         self.part_bytes = 0;
     }
-}
-
-fn milliseconds(time_ns: u64) -> i64 {
-    (time_ns / 1_000_000) as i64
 }

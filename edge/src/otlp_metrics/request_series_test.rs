@@ -7,14 +7,15 @@ use tributary_model::{Amount, Labels, Layout, SampleValue, Signal, Tenant};
 use tributary_otlp::GroupTable;
 use tributary_otlp::testing::json_to_protobuf;
 use tributary_receivers::{IngestError, MemoryLimits};
+use tributary_time::{Millis, NanoTimestamp, Timestamp};
 
 use super::request_series::RequestSeries;
 use super::tenant_metrics::TenantMetrics;
 use crate::input::rate_charge::RateCharge;
 use crate::remote_write::SeriesChecks;
 
-const NOW_MS: i64 = 10_000_000;
-const NOW_NS: i64 = NOW_MS * 1_000_000;
+const NOW: Timestamp = Timestamp::from_secs(10_000);
+const NOW_NS: i64 = NOW.as_ms() * 1_000_000;
 
 /// The edge has the region `eu`, and capacity for four series of deltas.
 fn read(rules: Value, metrics: Value) -> Result<RequestSeries, IngestError> {
@@ -27,11 +28,11 @@ fn read(rules: Value, metrics: Value) -> Result<RequestSeries, IngestError> {
         MemoryLimits::default(),
     );
     let account = Access::default().account(&Tenant::default());
-    let checks = SeriesChecks::new(&account, &Limits::default(), NOW_MS, Duration::from_secs(3600))
+    let checks = SeriesChecks::new(&account, &Limits::default(), NOW, Duration::from_secs(3600))
         .with_deltas(Duration::from_secs(2 * 3600));
     let groups = GroupTable::new(16);
     let mut charge = RateCharge::new(account.clone());
-    RequestSeries::read(&request, &tenant, checks, &groups, &Layout::default(), NOW_MS, &mut charge)
+    RequestSeries::read(&request, &tenant, checks, &groups, &Layout::default(), NOW, &mut charge)
 }
 
 fn attributes(pairs: &[(&str, &str)]) -> Value {
@@ -45,7 +46,7 @@ fn sum(name: &str, temporality: u8, points: Value) -> Value {
 #[test]
 fn deltas_and_samples_each_have_their_retention() {
     let stored = |temporality, minutes: i64| {
-        let time_ns = (NOW_MS - minutes * 60_000) * 1_000_000;
+        let time_ns = NanoTimestamp::from(NOW - Millis::from_mins(minutes)).as_ns();
         let points = json!([{"timeUnixNano": time_ns.to_string(), "asInt": 1}]);
         let series = read(json!({}), json!([sum("orders", temporality, points)])).unwrap();
         series.stored() > 0
@@ -95,7 +96,7 @@ fn a_start_time_adds_no_sample_and_an_ended_counter_gets_a_stale_marker() {
     let series = read(json!({}), json!([sum("sent", 2, json!([point(0), point(1)]))])).unwrap();
     let points: Vec<_> =
         series.samples[0].rows().take(2).flat_map(|row| row.points).cloned().collect();
-    assert_eq!(points, [(NOW_MS, 5e9.into()), (NOW_MS, SampleValue::STALE)]);
+    assert_eq!(points, [(NOW, 5e9.into()), (NOW, SampleValue::STALE)]);
 }
 
 #[test]

@@ -6,10 +6,11 @@ use parking_lot::Mutex;
 use tributary_model::{Labels, Limit, OtlpMetrics};
 use tributary_otlp::metrics::Translator;
 use tributary_receivers::{IngestError, MemoryLimits};
+use tributary_time::{Millis, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The interval at which a metric's metadata is stored, although each request repeats it.
-const DESCRIBE_EVERY_MS: i64 = 600_000;
+const DESCRIBE_EVERY: Millis = Millis::from_mins(10);
 /// The maximum number of metrics whose metadata is stored for one tenant in one interval. Further
 /// metrics are stored without metadata.
 const MAX_DESCRIBED: usize = 10_000;
@@ -54,9 +55,10 @@ impl TenantMetrics {
 
     /// Returns whether a metric's metadata has to be stored now, and if so, records it as stored
     /// for the current interval.
-    pub(super) fn is_due(&self, metric: &str, now_ms: i64) -> bool {
+    pub(super) fn is_due(&self, metric: &str, now: Timestamp) -> bool {
         let (period, described) = &mut *self.described.lock();
-        if std::mem::replace(period, now_ms / DESCRIBE_EVERY_MS) != *period {
+        let current = (now - Timestamp::EPOCH) / DESCRIBE_EVERY;
+        if std::mem::replace(period, current) != *period {
             described.clear();
         }
         described.len() < MAX_DESCRIBED && described.insert(xxh3_64(metric.as_bytes()))

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use tributary_access::{Account, Limits, SeriesLimits};
 use tributary_model::{
-    Limit, LimitExceeded, MAX_AHEAD_MS, METRIC_NAME, Point, RequestSamplesBuilder, SampleExemplar,
+    Limit, LimitExceeded, MAX_AHEAD, METRIC_NAME, Point, RequestSamplesBuilder, SampleExemplar,
     SeriesId, Tenant,
 };
 use tributary_otlp::metrics::Temporality;
+use tributary_time::{Millis, Timestamp};
 
 /// The number of characters of a metric's name that an error quotes.
 pub(crate) const MAX_NAME_CHARS: usize = 200;
@@ -20,11 +21,11 @@ pub(crate) const MAX_NAME_CHARS: usize = 200;
 pub struct SeriesChecks<'a> {
     account: &'a Account,
     limits: SeriesLimits,
-    now_ms: i64,
+    now: Timestamp,
     /// The earliest timestamp that is accepted for a sample.
-    oldest_sample_ms: i64,
+    oldest_sample: Timestamp,
     /// The earliest timestamp that is accepted for a delta.
-    oldest_delta_ms: i64,
+    oldest_delta: Timestamp,
     pub(crate) rejected: Rejected,
     /// The series that this request has made active. They are made inactive again unless the
     /// request is read to its end.
@@ -37,15 +38,15 @@ pub struct Rejected(BTreeMap<&'static str, (u64, String)>);
 
 impl<'a> SeriesChecks<'a> {
     /// Creates the checks for one request. `retention` is how long the tenant's samples are kept.
-    pub fn new(account: &'a Account, limits: &Limits, now_ms: i64, retention: Duration) -> Self {
+    pub fn new(account: &'a Account, limits: &Limits, now: Timestamp, retention: Duration) -> Self {
         // Idle series are forgotten by this call, which frees capacity for those of the request.
         account.count_active_series();
         SeriesChecks {
             account,
             limits: limits.series_limits(&account.tenant),
-            now_ms,
-            oldest_sample_ms: oldest_ms(now_ms, retention),
-            oldest_delta_ms: oldest_ms(now_ms, retention),
+            now,
+            oldest_sample: oldest_kept(now, retention),
+            oldest_delta: oldest_kept(now, retention),
             rejected: Rejected::default(),
             new_series: Vec::new(),
         }
@@ -53,7 +54,7 @@ impl<'a> SeriesChecks<'a> {
 
     /// Sets how long the tenant's deltas are kept.
     pub(crate) fn with_deltas(mut self, retention: Duration) -> Self {
-        self.oldest_delta_ms = oldest_ms(self.now_ms, retention);
+        self.oldest_delta = oldest_kept(self.now, retention);
         self
     }
 
@@ -63,7 +64,7 @@ impl<'a> SeriesChecks<'a> {
 
     /// Removes the points whose time the store would not keep.
     pub(crate) fn keep_storable(&mut self, points: &mut Vec<Point>) {
-        points.retain(|(time_ms, _)| self.is_storable(*time_ms, Temporality::Cumulative, 1));
+        points.retain(|(time, _)| self.is_storable(*time, Temporality::Cumulative, 1));
     }
 
     /// Returns whether a timestamp is within the retention and not too far ahead. If it is not,
@@ -71,22 +72,22 @@ impl<'a> SeriesChecks<'a> {
     #[inline]
     pub(crate) fn is_storable(
         &mut self,
-        time_ms: i64,
+        time: Timestamp,
         temporality: Temporality,
         samples: u64,
     ) -> bool {
-        let oldest_ms = match temporality {
-            Temporality::Cumulative => self.oldest_sample_ms,
-            Temporality::Delta => self.oldest_delta_ms,
+        let oldest = match temporality {
+            Temporality::Cumulative => self.oldest_sample,
+            Temporality::Delta => self.oldest_delta,
         };
-        let latest_ms = self.now_ms + MAX_AHEAD_MS;
-        let (reason, problem) = match time_ms {
-            old if old < oldest_ms => ("too_old", "is older than the tenant's retention"),
-            new if new > latest_ms => ("too_far_ahead", "is more than 10 minutes ahead"),
+        let latest = self.now + MAX_AHEAD;
+        let (reason, problem) = match time {
+            old if old < oldest => ("too_old", "is older than the tenant's retention"),
+            new if new > latest => ("too_far_ahead", "is more than 10 minutes ahead"),
             _ => return true,
         };
         self.rejected.add(reason, samples, || {
-            format!("the timestamp {time_ms} {problem}: check the sender's clock")
+            format!("the timestamp {} {problem}: check the sender's clock", time.as_ms())
         });
         false
     }
@@ -127,12 +128,12 @@ impl<'a> SeriesChecks<'a> {
         &mut self,
         samples: &mut RequestSamplesBuilder,
         labels: &[(&str, &str)],
-        exemplars: &[(i64, SampleExemplar)],
+        exemplars: &[(Timestamp, SampleExemplar)],
     ) {
         let mut points = Vec::new();
-        for (time_ms, exemplar) in exemplars {
+        for (time, exemplar) in exemplars {
             match Limit::EXEMPLAR_BYTES.check(exemplar.labels.bytes()) {
-                Ok(()) => points.push((*time_ms, exemplar.into())),
+                Ok(()) => points.push((*time, exemplar.into())),
                 Err(over) => self.rejected.add(over.limit.name, 1, || describe(over, labels)),
             }
         }
@@ -167,9 +168,8 @@ impl Drop for SeriesChecks<'_> {
     }
 }
 
-fn oldest_ms(now_ms: i64, retention: Duration) -> i64 {
-    let retention_ms = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
-    now_ms.saturating_sub(retention_ms).max(0)
+fn oldest_kept(now: Timestamp, retention: Duration) -> Timestamp {
+    now.saturating_sub(Millis::from_duration(retention)).max(Timestamp::EPOCH)
 }
 
 impl Rejected {

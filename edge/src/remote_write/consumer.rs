@@ -116,12 +116,12 @@ impl RemoteWrite {
         let no_labels = Labels::default();
         let external = if adds_external_labels { &self.edge.config.external } else { &no_labels };
         let external = ExternalLabels::new(external);
-        let now_ms = self.edge.clock.now_ms();
+        let now = self.edge.clock.now();
         let decoder = Decoder {
             checks: SeriesChecks::new(
                 &sender.account,
                 &sender.limits,
-                now_ms,
+                now,
                 sender.sample_retention,
             ),
             ha_labels: &sender.ha_labels,

@@ -8,6 +8,7 @@ use tributary_model::{
 };
 use tributary_otlp::ExternalLabels;
 use tributary_receivers::{IngestError, Reservation, SampleCounts};
+use tributary_time::Timestamp;
 
 use super::checks::{MAX_NAME_CHARS, Rejected, SeriesChecks};
 use super::message::{BadMessage, WriteMessage};
@@ -183,7 +184,7 @@ impl Progress {
         self.memory_bytes += 2 * in_vectors + histogram_bytes + exemplar_bytes;
         // The index has the labels once for each day.
         let index_bytes = series_bytes * (days(points) + exemplars.len());
-        let float_bytes = size_of::<(i64, f64)>() * points.len();
+        let float_bytes = size_of::<(Timestamp, f64)>() * points.len();
         self.add_decoded(index_bytes + float_bytes + histogram_bytes + exemplar_bytes)
     }
 
@@ -196,7 +197,7 @@ impl Progress {
 /// The number of distinct days that have points. If the points are out of order, the result may be
 /// too high.
 fn days(points: &[Point]) -> usize {
-    let day = |(time_ms, _): &Point| day_of(*time_ms);
+    let day = |(time, _): &Point| day_of(*time);
     1 + points.windows(2).filter(|pair| day(&pair[0]) != day(&pair[1])).count()
 }
 

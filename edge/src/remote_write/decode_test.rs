@@ -4,7 +4,7 @@ use prost::encoding::{double, int64, uint32};
 use tributary_access::{Access, Account, Limits};
 use tributary_model::{Labels, NativeHistogram, SampleExemplar, Tenant};
 use tributary_receivers::WriteFormat;
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 use tributary_traffic::protobuf::{self, field, label};
 
 use super::*;
@@ -12,7 +12,7 @@ use crate::remote_write::decompress;
 
 const VERSION_1: WriteFormat = WriteFormat { is_version_2: false, is_zstd: false };
 const VERSION_2: WriteFormat = WriteFormat { is_version_2: true, is_zstd: false };
-const NOW_MS: i64 = 1000 * DAY_MS;
+const NOW: Timestamp = Timestamp::from_secs(1000 * Millis::DAY.as_secs());
 const UP: (&str, &str) = ("__name__", "up");
 
 /// A reservation that remembers its size.
@@ -26,11 +26,11 @@ impl Reservation for Reserved {
 }
 
 fn sample() -> Vec<u8> {
-    sample_at(NOW_MS)
+    sample_at(NOW)
 }
 
-fn sample_at(time_ms: i64) -> Vec<u8> {
-    protobuf::sample(1.5, time_ms)
+fn sample_at(time: Timestamp) -> Vec<u8> {
+    protobuf::sample(1.5, time.as_ms())
 }
 
 fn version_1(labels: &[(&str, &str)], rest: &[u8]) -> Vec<u8> {
@@ -68,7 +68,7 @@ fn decode_for(
     let no_labels = Labels::default();
     let external = ExternalLabels::new(&no_labels);
     let limits = Limits { active_series: Some(active_series), ..Limits::default() };
-    let checks = SeriesChecks::new(account, &limits, NOW_MS, Duration::from_secs(400 * 86_400));
+    let checks = SeriesChecks::new(account, &limits, NOW, Duration::from_secs(400 * 86_400));
     let decoder =
         Decoder { checks, ha_labels: &ha_labels, verdicts: &verdicts, external: &external };
     decoder.decode(&message, memory)
@@ -103,16 +103,16 @@ fn exceeded_limit(format: WriteFormat, message: &[u8]) -> String {
 fn all_formats_give_the_same_floats_histograms_and_exemplars() {
     let mut histogram = Vec::new();
     let mut observed = Vec::new();
-    int64::encode(15, &(NOW_MS + 1), &mut histogram);
+    int64::encode(15, &(NOW + Millis::ONE).as_ms(), &mut histogram);
     double::encode(2, &0.5, &mut observed);
-    int64::encode(3, &NOW_MS, &mut observed);
+    int64::encode(3, &NOW.as_ms(), &mut observed);
     let exemplar = SampleExemplar { value: 0.5, labels: Labels::from_pairs([("id", "up")]) };
     let mut expected = RequestSamplesBuilder::new(&Tenant::default());
     expected.add(
         &mut vec![UP],
-        &[(NOW_MS, 1.5.into()), (NOW_MS + 1, (&NativeHistogram::default()).into())],
+        &[(NOW, 1.5.into()), (NOW + Millis::ONE, (&NativeHistogram::default()).into())],
     );
-    expected.add(&mut vec![UP, SampleExemplar::LABEL], &[(NOW_MS, (&exemplar).into())]);
+    expected.add(&mut vec![UP, SampleExemplar::LABEL], &[(NOW, (&exemplar).into())]);
     let expected = Ok((expected.finish(), String::new()));
     let exemplar = [label("id", "up"), observed.clone()].concat();
     let first = version_1(&[UP], &[sample(), field(4, &histogram), field(3, exemplar)].concat());
@@ -188,7 +188,9 @@ fn series_above_a_limit_are_rejected_and_the_others_are_kept() {
     let long = "x".repeat(2049);
     let names: Vec<_> = (0..30).map(|n| format!("l{n}")).collect();
     let many: Vec<_> = names.iter().map(|name| (&name[..], "a")).chain([UP]).collect();
-    let times = [-1, NOW_MS - 400 * DAY_MS - 1, NOW_MS + 600_001, NOW_MS].map(sample_at).concat();
+    let too_old = NOW - Millis::from_days(400) - Millis::ONE;
+    let too_new = NOW + Millis::from_mins(10) + Millis::ONE;
+    let times = [Timestamp::from_ms(-1), too_old, too_new, NOW].map(sample_at).concat();
     let series = [
         version_1(&[UP, ("a", &long[1..])], &sample()),
         version_1(&[UP, ("a", &long)], &sample()),
@@ -206,7 +208,7 @@ fn series_above_a_limit_are_rejected_and_the_others_are_kept() {
 
 #[test]
 fn labels_count_once_for_each_day() {
-    let year: Vec<_> = (0..360).flat_map(|day| sample_at(NOW_MS - day * DAY_MS)).collect();
+    let year: Vec<_> = (0..360).flat_map(|day| sample_at(NOW - Millis::from_days(day))).collect();
     let series = version_1(&[UP, ("a", &"x".repeat(2000))], &year);
     assert!(read(VERSION_1, &series.repeat(10)).is_ok());
     assert!(exceeded_limit(VERSION_1, &series.repeat(100)).contains("write_decoded_bytes"));
@@ -221,8 +223,8 @@ fn each_series_follows_the_election_of_its_own_pair() {
         [paired("logs", "b"), paired("prod", "a"), version_1(&unpaired, &sample())].concat();
     let decoded = decode_for(&account(), 9, VERSION_1, &message, &mut ()).unwrap();
     let mut expected = RequestSamplesBuilder::new(&Tenant::default());
-    expected.add(&mut vec![UP, ("cluster", "prod")], &[(NOW_MS, 1.5.into())]);
-    expected.add(&mut unpaired.to_vec(), &[(NOW_MS, 1.5.into())]);
+    expected.add(&mut vec![UP, ("cluster", "prod")], &[(NOW, 1.5.into())]);
+    expected.add(&mut unpaired.to_vec(), &[(NOW, 1.5.into())]);
     assert_eq!(decoded.samples, expected.finish());
     assert_eq!(decoded.deduplicated, SampleCounts { floats: 1, ..SampleCounts::default() });
 }

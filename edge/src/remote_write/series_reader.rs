@@ -11,6 +11,7 @@ use tributary_otlp::TooManyRenames;
 use tributary_otlp::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT};
 use tributary_prometheus::Histogram;
 use tributary_receivers::SampleCounts;
+use tributary_time::Timestamp;
 
 use super::checks::Rejected;
 
@@ -53,7 +54,7 @@ pub(super) struct SeriesReader<'s, 'a> {
     symbols: Option<&'s [Option<&'a str>]>,
     pub(super) labels: Vec<(&'a str, &'a str)>,
     pub(super) points: Vec<Point>,
-    pub(super) exemplars: Vec<(i64, SampleExemplar)>,
+    pub(super) exemplars: Vec<(Timestamp, SampleExemplar)>,
     /// The size of the exemplars as they were read, in bytes.
     pub(super) exemplar_bytes: usize,
     /// The decoded size of the current series so far.
@@ -198,24 +199,27 @@ impl<'s, 'a> SeriesReader<'s, 'a> {
         Limit::WRITE_SERIES_BYTES.check(self.bytes)
     }
 
-    fn read_exemplar(&mut self, message: &'a [u8]) -> Result<(i64, SampleExemplar), BadSeries> {
+    fn read_exemplar(
+        &mut self,
+        message: &'a [u8],
+    ) -> Result<(Timestamp, SampleExemplar), BadSeries> {
         const VALUE: Key = Key::new(2, FIXED64);
         const TIME: Key = Key::new(3, VARINT);
-        self.bytes += size_of::<(i64, SampleExemplar)>();
+        self.bytes += size_of::<(Timestamp, SampleExemplar)>();
         Limit::WRITE_SERIES_BYTES.check(self.bytes)?;
         let mut labels = Vec::new();
         let mut value = 0.0;
-        let mut time_ms = 0;
+        let mut time = Timestamp::EPOCH;
         read_labelled(message, self.symbols, &mut labels, &mut self.bytes, |key, fields| {
             match key {
                 VALUE => value = f64::from_bits(fields.fixed64()?),
-                TIME => time_ms = fields.varint()? as i64,
+                TIME => time = Timestamp::from_ms(fields.varint()? as i64),
                 other => fields.skip(other)?,
             }
             Ok(())
         })?;
         let labels = Labels::from_pairs(labels.into_iter().collect::<BTreeMap<_, _>>());
-        Ok((time_ms, SampleExemplar { value, labels }))
+        Ok((time, SampleExemplar { value, labels }))
     }
 }
 
@@ -334,12 +338,12 @@ fn label(message: &[u8]) -> Result<(&str, &str), BadSeries> {
 fn float(message: &[u8]) -> Result<Point, BrokenWire> {
     const VALUE: Key = Key::new(1, FIXED64);
     const TIME: Key = Key::new(2, VARINT);
-    let mut point = (0, SampleValue::Float(0));
+    let mut point = (Timestamp::EPOCH, SampleValue::Float(0));
     let mut fields = Cursor::new(message);
     while !fields.is_empty() {
         match fields.key()? {
             VALUE => point.1 = SampleValue::Float(fields.fixed64()?),
-            TIME => point.0 = fields.varint()? as i64,
+            TIME => point.0 = Timestamp::from_ms(fields.varint()? as i64),
             other => fields.skip(other)?,
         }
     }

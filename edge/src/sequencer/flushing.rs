@@ -12,6 +12,7 @@ use tributary_model::SampleRow;
 use tributary_proto::{ProducerId, ProducerMessage, Seq, ShardId};
 use tributary_runtime::injected_bugs::{self, InjectedBug};
 use tributary_runtime::off_runtime_if_large;
+use tributary_time::Timestamp;
 use tributary_wal::Index;
 
 use super::Sequencer;
@@ -42,35 +43,36 @@ impl Sequencer {
         if self.senders.is_empty() {
             return;
         }
-        let ahead_ms = AHEAD_WINDOWS * self.window_ms;
-        let flushable_ms = self.flushable_until_ms();
-        if flushable_ms < self.watermark_ms.saturating_sub(Watermark::MAX_SETBACK_MS) {
+        let ahead = AHEAD_WINDOWS * self.window_width;
+        let flushable = self.flushable_until();
+        if flushable < self.watermark.saturating_sub(Watermark::MAX_SETBACK) {
             // The clock may have been ahead, and the shards would get no watermark until that time.
             // Open windows before the new watermark are flushed next.
-            self.watermark_ms = flushable_ms - self.window_ms;
+            self.watermark = flushable - self.window_width;
         }
-        let (scope, watermark_ms) = match flushable_ms.cmp(&self.watermark_ms) {
+        let (scope, watermark) = match flushable.cmp(&self.watermark) {
             Ordering::Greater => {
-                match self.journal_state.first_part_end(producer, self.part_bytes(), flushable_ms) {
-                    Some(part_ms) => (FlushScope::FirstPart, part_ms.max(self.watermark_ms)),
-                    None => (FlushScope::Ended { ahead_ms }, flushable_ms),
+                match self.journal_state.first_part_end(producer, self.part_bytes(), flushable) {
+                    Some(part_end) => (FlushScope::FirstPart, part_end.max(self.watermark)),
+                    None => (FlushScope::Ended { ahead }, flushable),
                 }
             }
             // The next window is about to end.
             Ordering::Equal if !is_urgent => return,
-            Ordering::Equal | Ordering::Less => (FlushScope::Ended { ahead_ms }, self.watermark_ms),
+            Ordering::Equal | Ordering::Less => (FlushScope::Ended { ahead }, self.watermark),
         };
-        let open_until_ms = match scope {
-            FlushScope::FirstPart => i64::MAX,
-            _ => watermark_ms + ahead_ms,
+        let open_until = match scope {
+            FlushScope::FirstPart => Timestamp::MAX,
+            _ => watermark + ahead,
         };
-        self.exemplars.begin_flush(watermark_ms..open_until_ms);
-        let span = debug_span!(target: "tributary::batch", "flush", watermark_ms);
-        match self.flush(producer, scope, watermark_ms).instrument(span).await {
+        self.exemplars.begin_flush(watermark..open_until);
+        let span =
+            debug_span!(target: "tributary::batch", "flush", watermark_ms = watermark.as_ms());
+        match self.flush(producer, scope, watermark).instrument(span).await {
             Ok(()) => {
                 // Exemplars wait for the next window, in which slower ones may replace them.
-                if watermark_ms > self.watermark_ms {
-                    self.watermark_ms = watermark_ms;
+                if watermark > self.watermark {
+                    self.watermark = watermark;
                     self.publish_latest().await;
                 } else {
                     self.publish();
@@ -96,13 +98,13 @@ impl Sequencer {
 
     /// Flushes all windows of an earlier process's producer.
     pub(super) async fn flush_remaining(&mut self, producer: ProducerId) -> Result<(), EdgeError> {
-        while let Some(part_ms) =
-            self.journal_state.first_part_end(producer, self.part_bytes(), i64::MAX)
+        while let Some(part_end) =
+            self.journal_state.first_part_end(producer, self.part_bytes(), Timestamp::MAX)
         {
-            self.flush(producer, FlushScope::FirstPart, part_ms).await?;
+            self.flush(producer, FlushScope::FirstPart, part_end).await?;
         }
         // The watermark of a producer whose process has ended does not advance.
-        self.flush(producer, FlushScope::All, i64::MIN).await
+        self.flush(producer, FlushScope::All, Timestamp::MIN).await
     }
 
     /// Flushes the windows in `scope`, if there are any, and moves their batches to the outbox.
@@ -110,7 +112,7 @@ impl Sequencer {
         &mut self,
         producer: ProducerId,
         scope: FlushScope,
-        watermark_ms: i64,
+        watermark: Timestamp,
     ) -> Result<(), EdgeError> {
         // The batches of an earlier flush are stored first, since batches are numbered.
         self.store_batches().await?;
@@ -131,7 +133,7 @@ impl Sequencer {
             is_known
         };
         let prepare =
-            || self.journal_state.prepare_flush(producer, scope, watermark_ms, shards, is_known);
+            || self.journal_state.prepare_flush(producer, scope, watermark, shards, is_known);
         let Some(record) = off_runtime_if_large(bytes, prepare) else { return Ok(()) };
         let appended = self.append_record(&Record::Flush(record.clone())).await;
         let at = appended.inspect_err(|_| self.known_series.forget_all())?;
@@ -186,7 +188,7 @@ impl Sequencer {
     pub(super) async fn publish_latest(&mut self) {
         let Some(producer) = self.current else { return };
         if let Some(batch_bytes) = self.flushed_bytes.as_mut().map(std::mem::take) {
-            let dropped = self.exemplars.defer_excess(batch_bytes, self.watermark_ms);
+            let dropped = self.exemplars.defer_excess(batch_bytes, self.watermark);
             self.metrics.exemplars_dropped.add(dropped);
         }
         if let Some(keep) = self.keep_traces.get() {
@@ -194,7 +196,7 @@ impl Sequencer {
             let _ = tokio::time::timeout(KEEP_TRACES_TIMEOUT, kept).await;
         }
         let shards = self.senders.len() as u16;
-        for (shard, payload) in self.exemplars.propose(self.watermark_ms, shards, &self.groups) {
+        for (shard, payload) in self.exemplars.propose(self.watermark, shards, &self.groups) {
             if let Some(queue) = &self.copy_queue {
                 queue
                     .push(ProducerMessage::Exemplars { producer, payload: payload.clone().into() });
@@ -211,12 +213,12 @@ impl Sequencer {
         for (shard, sender) in (0..shards).map(ShardId).zip(&self.senders) {
             let after = self.journal_state.last_seq(producer, shard);
             sender.send_modify(|latest| {
-                latest.watermark = Some(Watermark { after, watermark_ms: self.watermark_ms });
+                latest.watermark = Some(Watermark { after, time: self.watermark });
                 latest.has_closed_earlier = has_closed_earlier;
             });
         }
         if has_closed_earlier && let Some(queue) = &self.copy_queue {
-            let watermark_ms = self.watermark_ms;
+            let watermark_ms = self.watermark.as_ms();
             queue.push(ProducerMessage::Watermark { producer, after: Seq(0), watermark_ms });
         }
         self.outbox.observe(&self.metrics);
@@ -249,7 +251,7 @@ impl Sequencer {
         for producer in old {
             self.flush_remaining(*producer).await?;
         }
-        let watermark_ms = self.watermark_ms;
+        let watermark_ms = self.watermark.as_ms();
         let mut messages = ByShard::new();
         for shard in (0..self.senders.len() as u16).map(ShardId) {
             let watermarks = self.current.into_iter().map(|producer| {

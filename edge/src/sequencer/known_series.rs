@@ -72,7 +72,7 @@ impl KnownSeries {
     /// if not. After `false` the flush must send the labels, even if a later call for the same
     /// series returns true.
     pub(super) fn check_and_add(&mut self, row: &SampleRow<'_>) -> bool {
-        let mut days = row.points.iter().map(|(time_ms, _)| day_of(*time_ms));
+        let mut days = row.points.iter().map(|(time, _)| day_of(*time));
         let Some(day) = days.next() else { return false };
         if days.any(|other| other != day) {
             return false;
@@ -114,7 +114,7 @@ impl ShardSeries {
 #[cfg(test)]
 mod tests {
     use tributary_model::{Point, SeriesId, Tenant};
-    use tributary_runtime::DAY_MS;
+    use tributary_time::{Millis, Timestamp};
 
     use super::*;
 
@@ -123,7 +123,8 @@ mod tests {
 
     /// Checks a series of the first shard.
     fn check(known: &mut KnownSeries, tenant: &str, id: u128, times: &[i64]) -> bool {
-        let points: Vec<Point> = times.iter().map(|time_ms| (*time_ms, 1.0.into())).collect();
+        let points: Vec<Point> =
+            times.iter().map(|ms| (Timestamp::from_ms(*ms), 1.0.into())).collect();
         let tenant = &Tenant::new(tenant).unwrap();
         let id = SeriesId(id);
         known.check_and_add(&SampleRow {
@@ -139,10 +140,11 @@ mod tests {
     fn a_series_is_known_for_its_tenant_and_its_day() {
         let mut known = KnownSeries::new(1, LIMIT_BYTES);
         known.begin_flush(SECOND, [Confirmation::Complete].into_iter());
+        let midnight = Millis::DAY.as_ms();
         assert!(!check(&mut known, "a", 1, &[1]));
-        assert!(check(&mut known, "a", 1, &[2, DAY_MS]));
-        assert!(!check(&mut known, "a", 1, &[2, DAY_MS + 1]));
-        assert!(!check(&mut known, "a", 1, &[DAY_MS + 1]));
+        assert!(check(&mut known, "a", 1, &[2, midnight]));
+        assert!(!check(&mut known, "a", 1, &[2, midnight + 1]));
+        assert!(!check(&mut known, "a", 1, &[midnight + 1]));
         assert!(!check(&mut known, "a", 2, &[1]));
         assert!(!check(&mut known, "b", 1, &[1]));
     }

@@ -28,6 +28,7 @@ mod known_series;
 mod sync_delay;
 
 use tributary_receivers::{IngestError, SourceOffsets};
+use tributary_time::{Millis, Timestamp};
 
 use self::flushing::{ByShard, by_shard};
 use self::known_series::KnownSeries;
@@ -67,8 +68,8 @@ const FREE_SPACE_EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct Sequencer {
     /// The producer of this process. `None` if the edge only sends what earlier processes left.
     current: Option<ProducerId>,
-    window_ms: i64,
-    grace: Duration,
+    window_width: Millis,
+    grace: Millis,
     journal_limit_bytes: u64,
     batch_bytes: usize,
     clock: Arc<dyn Clock>,
@@ -106,7 +107,7 @@ pub(crate) struct Sequencer {
     /// is flushed.
     senders: SenderChannels,
     inputs: SequencerInputs,
-    watermark_ms: i64,
+    watermark: Timestamp,
     /// Batches that are not in the outbox yet, by the index of their flush in the journal.
     unstored: BTreeMap<Index, ByShard>,
     /// True while a backlog of windows is flushed in parts, and the next part is due at once.
@@ -178,8 +179,8 @@ impl Sequencer {
         let now = Instant::now();
         Sequencer {
             current,
-            window_ms: layout.window_ms().into(),
-            grace: options.grace,
+            window_width: layout.window_width(),
+            grace: Millis::from_duration(options.grace),
             journal_limit_bytes: options.journal_limit_bytes,
             batch_bytes: options.batch_bytes,
             clock,
@@ -207,7 +208,7 @@ impl Sequencer {
             reserve,
             senders: Vec::new(),
             inputs,
-            watermark_ms: i64::MIN,
+            watermark: Timestamp::MIN,
             unstored,
             has_more_parts: false,
             early_flush_due: None,
@@ -354,8 +355,8 @@ impl Sequencer {
     async fn start(&mut self) {
         // Spans may have waited for the number of shards.
         let waited = self.current.and_then(|producer| self.journal_state.first_open(producer));
-        let first_ms = waited.map_or(i64::MAX, |end_ms| end_ms - self.window_ms);
-        self.watermark_ms = self.flushable_until_ms().min(first_ms);
+        let first = waited.map_or(Timestamp::MAX, |end| end - self.window_width);
+        self.watermark = self.flushable_until().min(first);
         self.finish_old_producers().await;
         self.publish_latest().await;
     }
@@ -523,7 +524,7 @@ impl Sequencer {
             return;
         }
         self.observe_open();
-        let late_bytes = self.journal_state.open_bytes_until(producer, self.watermark_ms);
+        let late_bytes = self.journal_state.open_bytes_until(producer, self.watermark);
         if late_bytes > self.group_limit_bytes / LATE_WINDOWS_SHARE {
             self.early_flush_due = Some(Instant::now());
         }
@@ -560,12 +561,8 @@ impl Sequencer {
 
     /// The watermark that a flush may have now: the end of the last window that ended at least the
     /// grace period ago.
-    fn flushable_until_ms(&self) -> i64 {
-        self.window_before(self.clock.now_ms() - self.grace.as_millis() as i64)
-    }
-
-    fn window_before(&self, time_ms: i64) -> i64 {
-        time_ms.div_euclid(self.window_ms) * self.window_ms
+    fn flushable_until(&self) -> Timestamp {
+        (self.clock.now() - self.grace).floor(self.window_width)
     }
 
     /// Time until the next flush: at most the width of a window, even if the clock steps.
@@ -573,9 +570,8 @@ impl Sequencer {
         if self.has_more_parts {
             return Duration::ZERO;
         }
-        let next = self.flushable_until_ms() + self.window_ms + self.grace.as_millis() as i64;
-        let wait_ms = (next - self.clock.now_ms()).clamp(1, self.window_ms);
-        let wait = Duration::from_millis(wait_ms as u64);
+        let next = self.flushable_until() + self.window_width + self.grace;
+        let wait = (next - self.clock.now()).clamp(Millis::ONE, self.window_width).to_duration();
         if self.reserve.is_disk_full() { wait.min(FREE_SPACE_EVERY) } else { wait }
     }
 }

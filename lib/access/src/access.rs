@@ -13,6 +13,7 @@ use tributary_model::Tenant;
 use tributary_proto::link::ShareNames;
 use tributary_proto::node::TenantUse;
 use tributary_runtime::{Metric, Share, metric_specs};
+use tributary_time::Timestamp;
 
 use crate::account::Account;
 use crate::authorize::{Authorizer, Caller, Denied, KeyPolicy, Permission};
@@ -81,12 +82,12 @@ impl Access {
         headers: &HeaderMap,
         principal: Option<&Principal>,
         wanted: Permission,
-        now_ms: i64,
+        now: Timestamp,
     ) -> Result<Caller, Denied> {
         let authorizer = Authorizer {
             tenant_registry: &self.tenant_registry.borrow(),
             probe_key: self.probe_key.1,
-            now_ms,
+            now,
             principal,
         };
         authorizer.authorize(policy, headers, wanted)

@@ -6,6 +6,7 @@ use std::slice;
 use http::{HeaderMap, StatusCode};
 use thiserror::Error;
 use tributary_model::Tenant;
+use tributary_time::Timestamp;
 
 use crate::credentials::{key_in, tenant_in};
 use crate::key::{Principal, Role, Scope};
@@ -180,7 +181,7 @@ pub(crate) struct Authorizer<'a> {
     pub(crate) tenant_registry: &'a TenantRegistry,
     /// The API key with which the process checks its own ports.
     pub(crate) probe_key: Fingerprint,
-    pub(crate) now_ms: i64,
+    pub(crate) now: Timestamp,
     /// The user or client certificate that the port has authenticated in place of an API key.
     pub(crate) principal: Option<&'a Principal>,
 }
@@ -310,8 +311,8 @@ impl Authorizer<'_> {
         if (sent.is_some() || self.principal.is_some()) && self.tenant_registry.version == 0 {
             return Err(Denied::NoRegistry);
         }
-        if let Some(Principal { name, roles, expires_ms }) = self.principal {
-            if *expires_ms <= self.now_ms {
+        if let Some(Principal { name, roles, expires }) = self.principal {
+            if *expires <= self.now {
                 return Err(Denied::PrincipalExpired);
             }
             return match self.with_roles(roles, named, wanted) {
@@ -324,7 +325,7 @@ impl Authorizer<'_> {
         }
         let key = self.tenant_registry.keys.get(&sent.ok_or(Denied::NoKey)?);
         let key = key.ok_or(Denied::UnknownKey)?;
-        if key.expires_ms.is_some_and(|expires_ms| expires_ms <= self.now_ms) {
+        if key.expires.is_some_and(|expires| expires <= self.now) {
             return Err(Denied::Expired);
         }
         let caller = self.with_roles(slice::from_ref(&key.role), named, wanted)?;

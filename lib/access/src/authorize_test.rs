@@ -2,6 +2,7 @@
 
 use http::{HeaderMap, HeaderName};
 use tributary_model::Tenant;
+use tributary_time::Timestamp;
 
 use crate::KeyPolicy::{Ignored, Optional, Required};
 use crate::Permission::{ChangeRules, Data, Observe, Operate, ReadRules, ReadTenants};
@@ -27,7 +28,11 @@ fn tenant_registry() -> TenantRegistry {
         ("observer", Role::Operator { is_read_only: true }, None),
     ];
     let keys = keys.map(|(name, role, expires_ms)| {
-        (Fingerprint::digest(name), Key { name: name.into(), role, created_ms: 0, expires_ms })
+        let expires = expires_ms.map(Timestamp::from_ms);
+        (
+            Fingerprint::digest(name),
+            Key { name: name.into(), role, created: Timestamp::EPOCH, expires },
+        )
     });
     let tenants = ["a", "b"].iter().map(|name| (tenant(name), TenantSpec::default())).collect();
     TenantRegistry { tenants, keys: keys.into(), ..TenantRegistry::first() }
@@ -48,7 +53,7 @@ fn decide(
     let authorizer = Authorizer {
         tenant_registry,
         probe_key: Fingerprint::digest("probe"),
-        now_ms: 10,
+        now: Timestamp::from_ms(10),
         principal: None,
     };
     authorizer.authorize(policy, &headers, wanted).map(|caller| caller.tenant.to_string())
@@ -194,13 +199,15 @@ fn the_scope_of_one_role_does_not_apply_to_the_tenant_of_another() {
         scopes: [scope].into(),
     };
     let roles = [("a", Read), ("b", Delete), ("deleted", Read)].map(role).into();
-    let principal = Some(&Principal { name: "user:1".into(), roles, expires_ms: 10 });
+    let principal =
+        Some(&Principal { name: "user:1".into(), roles, expires: Timestamp::from_ms(10) });
     let decide = |tenant: &str, wanted, now_ms| {
+        let now = Timestamp::from_ms(now_ms);
         let mut headers = HeaderMap::new();
         headers.insert("x-scope-orgid", tenant.parse().unwrap());
         let probe_key = Fingerprint::digest("probe");
         let authorizer =
-            Authorizer { tenant_registry: &tenant_registry(), probe_key, now_ms, principal };
+            Authorizer { tenant_registry: &tenant_registry(), probe_key, now, principal };
         authorizer.authorize(Required, &headers, wanted).map(|caller| caller.name)
     };
     assert_eq!(decide("a", Data(Read), 9), Ok("user:1".into()));

@@ -27,6 +27,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tributary_model::Tenant;
+use tributary_time::Timestamp;
 
 use crate::authorize::Denied;
 use crate::credentials::key_in;
@@ -178,14 +179,14 @@ impl ConnectionActivity {
     pub fn certificate_for(
         &self,
         headers: &HeaderMap,
-        now_ms: i64,
+        now: Timestamp,
     ) -> Result<Option<&Principal>, Denied> {
         let Some(Some(certificate)) = self.certificate.get() else { return Ok(None) };
         if key_in(headers).is_some() {
             return Ok(None);
         }
         // The client may have renewed it, and presents the new one only on a new connection.
-        if certificate.expires_ms <= now_ms {
+        if certificate.expires <= now {
             self.evicted.notify_one();
             return Err(Denied::CertificateExpired);
         }

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use tributary_model::Tenant;
+use tributary_time::Timestamp;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
     /// The name by which operators list and revoke the API key.
     pub name: String,
     pub role: Role,
-    pub created_ms: i64,
-    pub expires_ms: Option<i64>,
+    pub created: Timestamp,
+    pub expires: Option<Timestamp>,
 }
 
 /// A user or a client certificate that a port has authenticated. It stands in for an API key.
@@ -19,7 +20,7 @@ pub struct Principal {
     /// The name in the audit log, such as `user:name@example.com`.
     pub name: String,
     pub roles: Vec<Role>,
-    pub expires_ms: i64,
+    pub expires: Timestamp,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

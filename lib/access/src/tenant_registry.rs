@@ -321,6 +321,8 @@ impl TenantRegistry {
 
 #[cfg(test)]
 mod tests {
+    use tributary_time::Timestamp;
+
     use super::*;
 
     fn tenant(name: &str) -> Tenant {
@@ -336,7 +338,7 @@ mod tests {
     fn put_key(name: &str, secret: &str, tenants: &[&str]) -> RegistryChange {
         let tenants = tenants.iter().copied().map(tenant).collect();
         let role = Role::Tenants { tenants, scopes: [Scope::Write].into() };
-        let key = Key { name: name.into(), role, created_ms: 0, expires_ms: None };
+        let key = Key { name: name.into(), role, created: Timestamp::EPOCH, expires: None };
         RegistryChange::PutKey { fingerprint: Fingerprint::digest(secret), key, replace: false }
     }
 

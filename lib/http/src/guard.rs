@@ -84,12 +84,11 @@ impl Guard {
         wanted: Permission,
     ) -> Result<Caller, (Denied, String)> {
         self.hosts.check(self.keys, headers, false).map_err(|denied| (denied, String::new()))?;
-        let now_ms = self.clock.now_ms();
-        let certificate = sender.map_or(Ok(None), |sender| sender.certificate_for(headers, now_ms));
+        let now = self.clock.now();
+        let certificate = sender.map_or(Ok(None), |sender| sender.certificate_for(headers, now));
         let certificate = certificate.map_err(|denied| (denied, String::new()))?;
         let decide = |principal: Option<&Principal>| {
-            let with =
-                |wanted| self.access.authorize(self.keys, headers, principal, wanted, now_ms);
+            let with = |wanted| self.access.authorize(self.keys, headers, principal, wanted, now);
             let name = || match principal {
                 Some(principal) => principal.name.clone(),
                 None => with(Permission::AnyKey).unwrap_or_default().name,

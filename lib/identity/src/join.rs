@@ -6,6 +6,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use tributary_admin_proto::{JoinRequest, NodeCredentials};
 use tributary_disk::Files;
+use tributary_time::Timestamp;
 use tributary_tls::pki::{CertificateAuthority, NodeKey, PeerName, check_host};
 
 use crate::error::{CredentialsError, Result};
@@ -43,14 +44,14 @@ pub async fn bootstrap(
     zone: String,
     hosts: Vec<String>,
     ca: Option<CertificateAuthority>,
-    now_ms: i64,
+    now: Timestamp,
 ) -> Result<()> {
     for host in &hosts {
         check_host(host)?;
     }
     let CertificateAuthority { certificate, key, cross_certificate } = match ca {
         Some(ca) => ca,
-        None => CertificateAuthority::create(now_ms)?,
+        None => CertificateAuthority::create(now)?,
     };
     let credentials = Some(NodeCredentials {
         name: PeerName::Core(name).to_string(),

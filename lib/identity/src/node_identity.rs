@@ -11,6 +11,7 @@ use tributary_admin_proto::NodeCredentials;
 use tributary_disk::Files;
 use tributary_link::{CongestionControl, Identity};
 use tributary_runtime::{Clock, Metric, metric_specs};
+use tributary_time::Timestamp;
 use tributary_tls::ServerCertificates;
 use tributary_tls::pki::{
     CertificateAuthority, NodeKey, PeerName, PkiError, PublicKey, TrustedCas,
@@ -84,7 +85,7 @@ impl NodeIdentity {
                 credentials,
                 &key.public(),
                 FIRST_LIFETIME,
-                clock.now_ms(),
+                clock.now(),
             )?;
         }
         save_ca(&*files, &credentials.ca).await?;
@@ -124,7 +125,7 @@ impl NodeIdentity {
 
     /// Creates and saves a successor of this core's CA, without using it.
     pub async fn propose_ca(&self) -> Result<TrustedCas> {
-        let new = self.issuer().successor(self.clock.now_ms())?;
+        let new = self.issuer().successor(self.clock.now())?;
         let trusted = TrustedCas::from_pem(&new.certificate).expect("it has a certificate");
         self.record.lock().proposed_cas.push(new);
         self.save().await.map(|()| trusted)
@@ -193,8 +194,8 @@ impl NodeIdentity {
     pub(crate) fn link_certificate_age(&self) -> CertificateAge {
         let validity = self.link.validity();
         CertificateAge {
-            remaining_s: validity.expires_s - self.clock.now_ms() / 1000,
-            lifetime_s: validity.expires_s - validity.issued_s,
+            remaining_s: validity.expires.as_secs() - self.clock.now().as_secs(),
+            lifetime_s: (validity.expires - validity.issued).as_secs(),
         }
     }
 
@@ -227,14 +228,14 @@ pub fn issue_credentials(
     node: NodeCredentials,
     key: &PublicKey,
     lifetime: Duration,
-    now_ms: i64,
+    now: Timestamp,
 ) -> Result<NodeCredentials, PkiError> {
     let name = node.name.parse()?;
     Ok(NodeCredentials {
         ca: ca.certificate.clone(),
         cross_certificate: ca.cross_certificate.clone(),
-        link_certificate: ca.link_certificate(&name, key, now_ms, lifetime)?,
-        server_certificate: ca.server_certificate(&name, key, &node.hosts, now_ms)?,
+        link_certificate: ca.link_certificate(&name, key, now, lifetime)?,
+        server_certificate: ca.server_certificate(&name, key, &node.hosts, now)?,
         ..node
     })
 }

@@ -44,7 +44,7 @@ pub async fn renew_as_core(
                 own,
                 &identity.key.public(),
                 wanted,
-                identity.clock.now_ms(),
+                identity.clock.now(),
             )?)?;
             if let Some(link) = &link {
                 link.set_server_config(Some(identity.link.server_config()));

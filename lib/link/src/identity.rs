@@ -14,6 +14,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 use tokio::sync::watch;
 use tributary_access::Fingerprint;
+use tributary_time::{Millis, Timestamp};
 use tributary_tls::pki::{LEEWAY, NodeKey, PeerName};
 use tributary_tls::{UnusableCertificate, parse_certificates, provider};
 use x509_parser::extensions::GeneralName;
@@ -57,11 +58,11 @@ struct Credentials {
     validity: Validity,
 }
 
-/// When a certificate was issued and when it expires, in seconds since 1970.
+/// When a certificate was issued and when it expires, in whole seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    pub issued_s: i64,
-    pub expires_s: i64,
+    pub issued: Timestamp,
+    pub expires: Timestamp,
 }
 
 /// The name, the public key and the validity period in a certificate for the link.
@@ -261,8 +262,9 @@ impl Certified {
             _ => None,
         })?;
         let validity = Validity {
-            issued_s: certificate.validity().not_before.timestamp() + LEEWAY.as_secs() as i64,
-            expires_s: certificate.validity().not_after.timestamp(),
+            issued: Timestamp::from_secs(certificate.validity().not_before.timestamp())
+                + Millis::from_duration(LEEWAY),
+            expires: Timestamp::from_secs(certificate.validity().not_after.timestamp()),
         };
         let key = Fingerprint::digest(&certificate.public_key().subject_public_key.data);
         Some(Certified { name, key, validity })

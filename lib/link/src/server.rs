@@ -253,7 +253,7 @@ async fn serve(
     });
     let mut requests = FuturesUnordered::new();
     // A certificate is still valid during the second that it names as its last.
-    let expires = UNIX_EPOCH + Duration::from_secs(validity.expires_s.unsigned_abs() + 1);
+    let expires = UNIX_EPOCH + Duration::from_secs(validity.expires.as_secs().unsigned_abs() + 1);
     let mut must_close = Box::pin(async {
         tokio::select! {
             biased;

@@ -17,6 +17,7 @@ use tributary_link::{
 };
 use tributary_proto::link::{Identify, ReadFile, RequestKind, ResponseKind};
 use tributary_runtime::{MetricValue, Shutdown};
+use tributary_time::{Millis, Timestamp};
 use tributary_tls::pki::{CertificateAuthority, NodeKey};
 
 /// Responds to every request with a file that holds the peer's name, the name of the request and
@@ -34,8 +35,8 @@ impl LinkService for Echo {
     }
 }
 
-fn now_ms() -> i64 {
-    UNIX_EPOCH.elapsed().expect("the clock is set").as_millis() as i64
+fn now() -> Timestamp {
+    Timestamp::EPOCH + Millis::from_duration(UNIX_EPOCH.elapsed().expect("the clock is set"))
 }
 
 fn identity(ca: &CertificateAuthority, name: &str) -> Identity {
@@ -46,13 +47,17 @@ fn identity(ca: &CertificateAuthority, name: &str) -> Identity {
 fn expiring(ca: &CertificateAuthority, name: &str, seconds: i64) -> Identity {
     let name = name.parse().expect("valid");
     let key = NodeKey::generate();
-    let issued =
-        ca.link_certificate(&name, &key.public(), now_ms() + seconds * 1000, Duration::ZERO);
+    let issued = ca.link_certificate(
+        &name,
+        &key.public(),
+        now() + Millis::from_secs(seconds),
+        Duration::ZERO,
+    );
     Identity::new(&ca.certificate, &issued.expect("issues"), &key).expect("usable")
 }
 
 fn ca() -> CertificateAuthority {
-    CertificateAuthority::create(now_ms()).expect("creates")
+    CertificateAuthority::create(now()).expect("creates")
 }
 
 const ANYWHERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -234,7 +239,7 @@ async fn certificates_of_others_are_refused() {
 #[tokio::test]
 async fn both_cas_are_trusted_until_the_previous_one_is_withdrawn() {
     let old = ca();
-    let new = old.successor(now_ms()).expect("creates");
+    let new = old.successor(now()).expect("creates");
     let only_new = new.without_previous();
     for (core_ca, edge_ca, is_accepted) in [
         (&old, &new, true),
@@ -252,7 +257,7 @@ async fn both_cas_are_trusted_until_the_previous_one_is_withdrawn() {
 #[tokio::test]
 async fn a_withdrawal_ends_the_connection_of_a_certificate_from_the_old_key() {
     let old = ca();
-    let new = old.successor(now_ms()).expect("creates");
+    let new = old.successor(now()).expect("creates");
     let own = identity(&new, "core/a");
     let endpoint = Endpoint::server(own.server_config(), ANYWHERE).expect("binds");
     let _serving = serve_on(endpoint.clone(), &own);
@@ -332,7 +337,10 @@ async fn a_connection_ends_with_its_certificate_unless_that_is_renewed() {
     }
     renewed.renew(&identity(&ours, "edge/b")).expect("the name is the same");
     while ask(&links[1], 0).await.is_ok() {
-        assert!(now_ms() / 1000 < neglected.validity().expires_s + 30, "the connection stays");
+        assert!(
+            now() < neglected.validity().expires + Millis::from_secs(30),
+            "the connection stays"
+        );
         ask(&links[0], 0).await.expect("a renewal fails no request");
     }
     ask(&links[0], 0).await.expect("the new certificate is valid");

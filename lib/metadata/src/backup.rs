@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use tributary_access::Fingerprint;
 use tributary_proto::Timeline;
+use tributary_time::Timestamp;
 
 use crate::membership::Membership;
 
@@ -14,9 +15,9 @@ use crate::membership::Membership;
 pub struct BackupState {
     /// The random id of the backup in the bucket. It is zero until a core has reached the bucket.
     pub id: u64,
-    pub began_ms: i64,
-    /// When the cluster metadata was last uploaded. It is zero until then.
-    pub metadata_ms: i64,
+    pub began: Timestamp,
+    /// When the cluster metadata was last uploaded. It is the epoch until then.
+    pub metadata_uploaded: Timestamp,
     /// The hash of the CA in the last upload of the cluster metadata.
     pub ca: Option<Fingerprint>,
     /// The fingerprint of the key that has encrypted the last upload of the cluster metadata.
@@ -29,8 +30,8 @@ pub struct BackupState {
     pub verification_round: u64,
     /// The verification that is under way, or else the last one.
     pub verification: Verification,
-    /// When a verification has last found nothing wrong. It is zero until then.
-    pub verified_ms: i64,
+    /// When a verification has last found nothing wrong. It is the epoch until then.
+    pub verified: Timestamp,
     pub gap: Option<BackupGap>,
 }
 
@@ -41,9 +42,9 @@ pub struct ShardBackup {
     pub entries: u64,
     /// The time up to which the backup is complete: the bucket has all entries that were applied by
     /// then.
-    pub complete_ms: i64,
+    pub complete_until: Timestamp,
     /// When the shard's latest tables were exported.
-    pub tables_ms: i64,
+    pub tables_exported: Timestamp,
     /// The id of the core that has exported the latest tables.
     pub tables_core: u64,
     /// The round of requests for which the latest tables were exported.
@@ -53,15 +54,15 @@ pub struct ShardBackup {
 /// The latest period whose entries some shard had to purge before they were uploaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackupGap {
-    pub from_ms: i64,
-    pub to_ms: i64,
+    pub from: Timestamp,
+    pub to: Timestamp,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verification {
     pub round: u64,
-    /// The time at which the verification ended. It is zero while the verification is running.
-    pub ended_ms: i64,
+    /// The time at which the verification ended. It is the epoch while it is running.
+    pub ended: Timestamp,
     pub read_bytes: u64,
     pub total_bytes: u64,
     pub problems: Vec<String>,
@@ -75,7 +76,7 @@ pub struct UploadedEntries {
     pub first: u64,
     pub end: u64,
     /// A time at which the shard had applied no entries beyond these, if there was one.
-    pub complete_ms: Option<i64>,
+    pub complete_until: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,12 +84,12 @@ pub enum BackupChange {
     /// Begins a backup, and forgets the progress so far, if the bucket holds another backup than
     /// before.
     BeginBackup {
-        now_ms: i64,
+        now: Timestamp,
     },
     MetadataUploaded {
         ca: Option<Fingerprint>,
         key: String,
-        now_ms: i64,
+        now: Timestamp,
     },
     LogUploaded {
         shards: BTreeMap<u16, UploadedEntries>,
@@ -124,33 +125,34 @@ impl BackupState {
     }
 
     /// The time at which the bucket had all entries of all shards.
-    pub fn complete_ms(&self, membership: &Membership) -> Option<i64> {
-        self.all_shards(membership).map(|backup| Some(backup?.complete_ms)).min()?
+    pub fn complete_until(&self, membership: &Membership) -> Option<Timestamp> {
+        self.all_shards(membership).map(|backup| Some(backup?.complete_until)).min()?
     }
 
     /// Applies a change to the backup with this `id`. A change for another backup than the present
     /// one, or for an earlier timeline, has no effect, except that `BeginBackup` switches to it.
     pub(crate) fn apply(&mut self, id: u64, change: BackupChange, membership: &Membership) {
         match change {
-            BackupChange::BeginBackup { now_ms } if id != self.id => {
-                *self = BackupState { id, began_ms: now_ms, ..BackupState::default() };
+            BackupChange::BeginBackup { now } if id != self.id => {
+                *self = BackupState { id, began: now, ..BackupState::default() };
             }
             _ if id != self.id => {}
             BackupChange::BeginBackup { .. } => {}
-            BackupChange::MetadataUploaded { ca, key, now_ms } => {
-                self.metadata_ms = now_ms;
+            BackupChange::MetadataUploaded { ca, key, now } => {
+                self.metadata_uploaded = now;
                 self.ca = ca;
                 self.key = key;
             }
             BackupChange::LogUploaded { shards } => {
-                for (shard, UploadedEntries { timeline, first, end, complete_ms }) in shards {
+                for (shard, UploadedEntries { timeline, first, end, complete_until }) in shards {
                     if let Some(known) = self.shards.get_mut(&shard)
                         && known.timeline == timeline
                         && membership.timeline_of(shard) == timeline
                         && first <= known.entries
                     {
                         known.entries = known.entries.max(end);
-                        known.complete_ms = known.complete_ms.max(complete_ms.unwrap_or(i64::MIN));
+                        known.complete_until =
+                            known.complete_until.max(complete_until.unwrap_or(Timestamp::MIN));
                     }
                 }
             }
@@ -167,7 +169,7 @@ impl BackupState {
             }
             BackupChange::Verified(verification) => {
                 if verification.problems.is_empty() {
-                    self.verified_ms = self.verified_ms.max(verification.ended_ms);
+                    self.verified = self.verified.max(verification.ended);
                 }
                 self.verification = verification;
             }
@@ -178,15 +180,15 @@ impl BackupState {
         match self.for_shard(shard, tables.timeline) {
             Some(known) if skips_log && known.entries < tables.entries => {
                 // The shards report the same outage one after another.
-                let same = self.gap.filter(|gap| gap.to_ms >= known.complete_ms);
-                let from_ms =
-                    same.map_or(known.complete_ms, |gap| gap.from_ms.min(known.complete_ms));
-                self.gap = Some(BackupGap { from_ms, to_ms: tables.tables_ms });
+                let same = self.gap.filter(|gap| gap.to >= known.complete_until);
+                let from =
+                    same.map_or(known.complete_until, |gap| gap.from.min(known.complete_until));
+                self.gap = Some(BackupGap { from, to: tables.tables_exported });
             }
             // The log continues without a gap, so that each moment can be restored.
             Some(known) => {
                 tables.entries = known.entries;
-                tables.complete_ms = known.complete_ms;
+                tables.complete_until = known.complete_until;
             }
             None => {}
         }
@@ -200,11 +202,15 @@ mod tests {
 
     const ID: u64 = 7;
 
+    fn at(ms: i64) -> Timestamp {
+        Timestamp::from_ms(ms)
+    }
+
     fn tables(entries: u64, time_ms: i64, skips_log: bool) -> BackupChange {
         let tables = ShardBackup {
             entries,
-            complete_ms: time_ms,
-            tables_ms: time_ms,
+            complete_until: at(time_ms),
+            tables_exported: at(time_ms),
             ..ShardBackup::default()
         };
         BackupChange::TablesUploaded { shard: 0, tables, skips_log }
@@ -215,7 +221,7 @@ mod tests {
             timeline: Timeline(timeline),
             first,
             end,
-            complete_ms: Some(time_ms),
+            complete_until: Some(at(time_ms)),
         };
         BackupChange::LogUploaded { shards: [(0, entries)].into() }
     }
@@ -225,7 +231,7 @@ mod tests {
         let mut state = BackupState::default();
         let membership = Membership { shards: 1, ..Membership::default() };
         let steps = [
-            (ID, BackupChange::BeginBackup { now_ms: 1 }, None),
+            (ID, BackupChange::BeginBackup { now: at(1) }, None),
             (ID, log(0, 0, 5, 10), None),
             (ID, tables(5, 20, false), Some((5, 20))),
             (ID, log(0, 6, 9, 30), Some((5, 20))),
@@ -238,10 +244,11 @@ mod tests {
         for (step, (id, change, expected)) in steps.into_iter().enumerate() {
             state.apply(id, change, &membership);
             let entries = state.shards.get(&0).map(|shard| shard.entries);
-            assert_eq!(entries.zip(state.complete_ms(&membership)), expected, "step {step}");
+            let complete_ms = state.complete_until(&membership).map(Timestamp::as_ms);
+            assert_eq!(entries.zip(complete_ms), expected, "step {step}");
         }
-        assert_eq!(state.gap, Some(BackupGap { from_ms: 30, to_ms: 90 }));
-        state.apply(ID + 1, BackupChange::BeginBackup { now_ms: 100 }, &membership);
+        assert_eq!(state.gap, Some(BackupGap { from: at(30), to: at(90) }));
+        state.apply(ID + 1, BackupChange::BeginBackup { now: at(100) }, &membership);
         assert!(state.shards.is_empty());
     }
 }

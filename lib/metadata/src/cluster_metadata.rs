@@ -8,7 +8,7 @@ use tributary_access::TenantRegistry;
 use tributary_model::{EdgeScope, Feed, Tenant};
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_proto::{EdgeId, ShardId, Timeline};
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 use tributary_tls::pki::PeerName;
 
 use crate::audit::{AuditLog, AuditOwner, AuditRecord};
@@ -69,20 +69,20 @@ pub struct EdgeMember {
     pub levels: Levels,
     /// When the edge has ended after sending all its data. It is `None` again once the edge
     /// reports.
-    pub signed_off_ms: Option<i64>,
+    pub signed_off: Option<Timestamp>,
 }
 
 impl EdgeMember {
     /// How long an edge stays registered after it has signed off. No certificate lives longer.
-    pub const EXPIRES_AFTER_MS: i64 = 30 * DAY_MS;
+    pub const EXPIRES_AFTER: Millis = Millis::from_days(30);
 
     /// Whether the edge may have data that the cores lack.
     pub fn is_awaited(&self) -> bool {
-        !self.is_core() && self.signed_off_ms.is_none()
+        !self.is_core() && self.signed_off.is_none()
     }
 
-    pub fn has_expired(&self, now_ms: i64) -> bool {
-        self.signed_off_ms.is_some_and(|at_ms| at_ms + Self::EXPIRES_AFTER_MS <= now_ms)
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        self.signed_off.is_some_and(|at| at + Self::EXPIRES_AFTER <= now)
     }
 
     /// Whether this is the built-in edge of a core, for its own metrics and for the spans that are

@@ -40,16 +40,25 @@ stored_struct!(ClusterMetadata {
     deletes
 });
 stored_struct!(DeleteLog { first, requests });
-stored_struct!(SignOuts { by_user, forgotten_ms });
+stored_struct!(SignOuts { by_user, forgotten as forgotten_ms });
 stored_field!(AuditOwner as String, |owner| owner.name().into(), |name| AuditOwner::from_name(
     &name
 ));
 stored_struct!(AuditLog { sections });
 stored_struct!(AuditSection { records });
-stored_struct!(AuditRecord { id, time_ms, actor, event, error });
+stored_struct!(AuditRecord { id, time as time_ms, actor, event, error });
 stored_struct!(Actor { name, address, section });
 stored_struct!(AuditEvent { action, tenant, details });
-stored_struct!(DataLoss { id, from_ms, to_ms, shards, causes, edges, is_acknowledged, tenants });
+stored_struct!(DataLoss {
+    id,
+    from as from_ms,
+    to as to_ms,
+    shards,
+    causes,
+    edges,
+    is_acknowledged,
+    tenants
+});
 stored_struct!(Membership {
     cluster,
     version,
@@ -66,46 +75,54 @@ stored_struct!(Membership {
     rebuilds,
     trusted_cas
 });
-stored_struct!(Rebuild { core, until_ms, accepts_loss });
+stored_struct!(Rebuild { core, until as until_ms, accepts_loss });
 stored_struct!(Settings { max_round_trip, replace_after, certificate_lifetime, retention });
 stored_struct!(RetentionPolicy { raw, minutes, hours, exemplars, samples });
 stored_struct!(SkippedEntry { shard, index, hash });
 stored_struct!(Placement { timeline, entries, voters, learners });
-stored_struct!(EdgeMember { name, region, levels, signed_off_ms });
+stored_struct!(EdgeMember { name, region, levels, signed_off as signed_off_ms });
 stored_struct!(Registrations { tokens, nodes, ended });
-stored_struct!(Token { is_for_cores, name, location, hosts, uses_left, expires_ms, scope });
+stored_struct!(Token {
+    is_for_cores,
+    name,
+    location,
+    hosts,
+    uses_left,
+    expires as expires_ms,
+    scope
+});
 stored_struct!(Registration { key, location, hosts, ca, scope });
 stored_struct!(Rollout { latest, nodes });
 stored_struct!(Installation { release, is_automatic, lock, failures });
-stored_struct!(UpgradeLock { release, until_ms });
-stored_struct!(Applicant { token, key, is_core, wanted_name, now_ms, region, hosts });
+stored_struct!(UpgradeLock { release, until as until_ms });
+stored_struct!(Applicant { token, key, is_core, wanted_name, now as now_ms, region, hosts });
 stored_struct!(RuleStates { evaluator, states });
 stored_struct!(Evaluator { core, epoch });
 stored_struct!(BackupState {
     id,
-    began_ms,
-    metadata_ms,
+    began as began_ms,
+    metadata_uploaded as metadata_ms,
     ca,
     key,
     shards,
     tables_round,
     verification_round,
     verification,
-    verified_ms,
+    verified as verified_ms,
     gap
 });
 stored_struct!(ShardBackup {
     timeline,
     entries,
-    complete_ms,
-    tables_ms,
+    complete_until as complete_ms,
+    tables_exported as tables_ms,
     tables_core,
     tables_round
 });
-stored_struct!(BackupGap { from_ms, to_ms });
-stored_struct!(Verification { round, ended_ms, read_bytes, total_bytes, problems });
-stored_struct!(UploadedEntries { timeline, first, end, complete_ms });
-stored_struct!(RestoredState { metadata, rule_states, generation, until_ms, is_copy });
+stored_struct!(BackupGap { from as from_ms, to as to_ms });
+stored_struct!(Verification { round, ended as ended_ms, read_bytes, total_bytes, problems });
+stored_struct!(UploadedEntries { timeline, first, end, complete_until as complete_ms });
+stored_struct!(RestoredState { metadata, rule_states, generation, until as until_ms, is_copy });
 stored_enum!(Content in content {} wrapping Metadata, RuleStates);
 stored_enum!(MetadataCommand in metadata_command {
     Barrier {},
@@ -114,7 +131,7 @@ stored_enum!(MetadataCommand in metadata_command {
     LogDelete { request },
     SetScope { edge, scope },
     RemoveEdges { ids },
-    ExpireEdges { now_ms },
+    ExpireEdges { now as now_ms },
     PutCore { id, member },
     DrainCore { id, force },
     JournalSent { id },
@@ -123,16 +140,16 @@ stored_enum!(MetadataCommand in metadata_command {
     Placed { placements },
     ChangeSettings { from, to },
     FinishUpgrade {},
-    CreateToken { fingerprint, token, now_ms },
+    CreateToken { fingerprint, token, now as now_ms },
     RevokeToken { fingerprint },
-    EndRegistration { key, now_ms },
+    EndRegistration { key, now as now_ms },
     PutRuleFiles { files, expected },
     BeginRebuild { shard, timeline, core, accepts_loss },
     FinishRebuilds { timelines },
     ChangeBackup { id, change },
     AcknowledgeLoss { id },
     Audited { record, command },
-    SignOut { user, now_ms },
+    SignOut { user, now as now_ms },
 } wrapping ChangeRegistry, Join, ChangeRollout, SkipEntry, RecordLoss, RecordAudit, ChangeCa);
 stored_enum!(CaChange in ca_change {
     RotateCa { from, to },
@@ -140,14 +157,14 @@ stored_enum!(CaChange in ca_change {
     WithdrawCa { previous, force },
 });
 stored_enum!(RolloutChange in rollout_change {
-    AcquireLock { node, release, now_ms },
+    AcquireLock { node, release, now as now_ms },
     Installed { node, release, is_automatic },
     Failed { node, release, reason },
     ForgetFailures {},
 });
 stored_enum!(BackupChange in backup_change {
-    BeginBackup { now_ms },
-    MetadataUploaded { ca, key, now_ms },
+    BeginBackup { now as now_ms },
+    MetadataUploaded { ca, key, now as now_ms },
     LogUploaded { shards },
     TablesUploaded { shard, tables, skips_log },
     RequestTables { round },

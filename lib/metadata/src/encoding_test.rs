@@ -16,6 +16,7 @@ use tributary_model::{
 use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_span_names::{Template, TemplateChanges, TemplateState};
+use tributary_time::{Millis, Timestamp};
 use tributary_tls::pki::{PeerName, TrustedCas};
 
 use super::audit::{Actor, AuditEvent, AuditOwner, AuditRecord};
@@ -33,6 +34,10 @@ use super::rule_states::{Evaluator, RuleChange, RuleStates};
 use super::settings::{RetentionPolicy, Settings};
 
 const LEVELS: Levels = Levels { oldest: 1, newest: 2 };
+
+fn at(ms: i64) -> Timestamp {
+    Timestamp::from_ms(ms)
+}
 
 #[test]
 fn commands_and_checkpoints_keep_their_bytes() {
@@ -84,7 +89,7 @@ fn additions() -> Vec<MetadataCommand> {
     let fingerprint = Fingerprint([7; 32]);
     let node = || PeerName::Core("1".into());
     let put_key = |name: &str, role| {
-        let key = Key { name: name.into(), role, created_ms: 1, expires_ms: Some(2) };
+        let key = Key { name: name.into(), role, created: at(1), expires: Some(at(2)) };
         ChangeRegistry(RegistryChange::PutKey {
             fingerprint: Fingerprint::digest(name),
             key,
@@ -97,7 +102,7 @@ fn additions() -> Vec<MetadataCommand> {
         location: "west".into(),
         hosts: vec!["host".into()],
         uses_left: 3,
-        expires_ms: 9,
+        expires: at(9),
         scope: None,
     };
     let join = |token, key: &str, is_core| {
@@ -106,7 +111,7 @@ fn additions() -> Vec<MetadataCommand> {
             key: key.into(),
             is_core,
             wanted_name: "wish".into(),
-            now_ms: 4,
+            now: at(4),
             region: "eu".into(),
             hosts: vec!["otlp".into()],
         })
@@ -122,8 +127,8 @@ fn additions() -> Vec<MetadataCommand> {
     let tables = |entries| ShardBackup {
         timeline,
         entries,
-        complete_ms: 5,
-        tables_ms: 6,
+        complete_until: at(5),
+        tables_exported: at(6),
         tables_core: 1,
         tables_round: 1,
     };
@@ -142,7 +147,7 @@ fn additions() -> Vec<MetadataCommand> {
                 name: node(),
                 region: "eu".into(),
                 levels: LEVELS,
-                signed_off_ms: Some(9),
+                signed_off: Some(at(9)),
             },
         },
         ChangeSettings { from: settings(1), to: settings(2) },
@@ -157,11 +162,11 @@ fn additions() -> Vec<MetadataCommand> {
             },
         ),
         put_key("viewer", Role::Operator { is_read_only: true }),
-        CreateToken { fingerprint, token: token(false), now_ms: 1 },
-        CreateToken { fingerprint: Fingerprint([8; 32]), token: token(true), now_ms: 1 },
+        CreateToken { fingerprint, token: token(false), now: at(1) },
+        CreateToken { fingerprint: Fingerprint([8; 32]), token: token(true), now: at(1) },
         join(fingerprint, "e", false),
         join(Fingerprint([8; 32]), "c", true),
-        EndRegistration { key: "e".into(), now_ms: 5 },
+        EndRegistration { key: "e".into(), now: at(5) },
         ChangeRollout(RolloutChange::Installed {
             node: node(),
             release: "a".into(),
@@ -172,34 +177,37 @@ fn additions() -> Vec<MetadataCommand> {
             release: "b".into(),
             reason: "it ends".into(),
         }),
-        ChangeRollout(RolloutChange::AcquireLock { node: node(), release: "c".into(), now_ms: 6 }),
+        ChangeRollout(RolloutChange::AcquireLock { node: node(), release: "c".into(), now: at(6) }),
         PutRuleFiles { files: [("file".into(), Some("text".into()))].into(), expected: [].into() },
         SkipEntry(SkippedEntry { shard: 1, index: 2, hash: 3 }),
         BeginRebuild { shard: 1, timeline, core: 1, accepts_loss: true },
-        backup(BackupChange::BeginBackup { now_ms: 1 }),
+        backup(BackupChange::BeginBackup { now: at(1) }),
         backup(BackupChange::MetadataUploaded {
             ca: Some(fingerprint),
             key: "k".into(),
-            now_ms: 2,
+            now: at(2),
         }),
         backup(BackupChange::TablesUploaded { shard: 1, tables: tables(3), skips_log: false }),
         backup(BackupChange::LogUploaded {
-            shards: [(1, UploadedEntries { timeline, first: 3, end: 4, complete_ms: Some(4) })]
-                .into(),
+            shards: [(
+                1,
+                UploadedEntries { timeline, first: 3, end: 4, complete_until: Some(at(4)) },
+            )]
+            .into(),
         }),
         backup(BackupChange::TablesUploaded { shard: 1, tables: tables(9), skips_log: true }),
         backup(BackupChange::RequestTables { round: 2 }),
         backup(BackupChange::RequestVerification { round: 3 }),
         backup(BackupChange::Verified(Verification {
             round: 3,
-            ended_ms: 4,
+            ended: at(4),
             read_bytes: 5,
             total_bytes: 6,
             problems: vec!["lost".into()],
         })),
         RecordLoss(DataLoss {
             edges: ["edge/eu".into()].into(),
-            ..DataLoss::new(LossCause::MissingBatches, 60_000, 70_000, [1])
+            ..DataLoss::new(LossCause::MissingBatches, at(60_000), at(70_000), [1])
         }),
         AcknowledgeLoss { id: 1 },
     ]
@@ -213,13 +221,13 @@ fn access_additions() -> Vec<MetadataCommand> {
         section: AuditOwner::from_name("shop").unwrap(),
     };
     let event = AuditEvent::new("series.delete", "up").with_tenant("shop");
-    let record = AuditRecord { id: 1, time_ms: 2, actor, event, error: None };
+    let record = AuditRecord { id: 1, time: at(2), actor, event, error: None };
     let [current, previous] = ["new", "old"].map(Fingerprint::digest);
     let to = TrustedCas { current, previous: Some(previous) };
     vec![
         ChangeCa(CaChange::RotateCa { from: None, to }),
         ChangeCa(CaChange::ConfirmCa { key: "c".into(), ca: current }),
-        SignOut { user: Fingerprint::digest("1"), now_ms: 3 },
+        SignOut { user: Fingerprint::digest("1"), now: at(3) },
         RecordAudit(record.clone()),
         Audited { record: Box::new(record), command: Box::new(Barrier) },
     ]
@@ -233,7 +241,7 @@ fn removals() -> Vec<MetadataCommand> {
         FinishUpgrade,
         ChangeCa(CaChange::WithdrawCa { previous: fingerprint, force: true }),
         RemoveEdges { ids: vec!["0a".into()] },
-        ExpireEdges { now_ms: 9 },
+        ExpireEdges { now: at(9) },
         ReplaceCore { id: 2 },
         RevokeToken { fingerprint },
         ChangeRegistry(RegistryChange::RevokeKey { fingerprint }),
@@ -246,11 +254,11 @@ fn removals() -> Vec<MetadataCommand> {
         CreateToken {
             fingerprint,
             token: Token { scope: Some(scope()), ..Token::default() },
-            now_ms: 1,
+            now: at(1),
         },
         RecordLoss(DataLoss {
             tenants: scope().tenants,
-            ..DataLoss::new(LossCause::OutsideScope, 60_000, 70_000, [1])
+            ..DataLoss::new(LossCause::OutsideScope, at(60_000), at(70_000), [1])
         }),
     ]
 }
@@ -262,7 +270,7 @@ fn scope() -> tributary_model::EdgeScope {
 
 fn feed() -> Feed {
     let mut feed = Feed::default();
-    feed.max_lag_ms = Some(12_000);
+    feed.max_lag = Some(Millis::from_secs(12));
     feed.add(&Tenant::default(), FeedKind::Spans, &[(Feed::SERVICE, "pay")]);
     feed.add(&Tenant::default(), FeedKind::Samples, &[("job", "node")]);
     feed
@@ -303,7 +311,7 @@ fn restrictions(tenant: Tenant) -> RegistryChange {
 }
 
 fn templates(tenant: Tenant) -> RegistryChange {
-    let template = Template { state: TemplateState::Pinned, word_wildcards: 1, added_ms: 2 };
+    let template = Template { state: TemplateState::Pinned, word_wildcards: 1, added: at(2) };
     let put = [("GET /*".into(), template)].into();
     let changes = TemplateChanges { put, removed: ["old".into()].into(), is_by_operator: true };
     RegistryChange::ChangeTemplates { tenant, service: "pay".into(), changes }
@@ -382,14 +390,14 @@ fn migration_commands() -> [MetadataCommand; 2] {
     spec.metrics.job = Some(false);
     let price = ModelPrice {
         model: "m".into(),
-        from: Some(Date(86_400_000)),
+        from: Some(Date(at(86_400_000))),
         input: 1.0,
         cache_read: Some(0.5),
         cache_write: Some(1.5),
         output: Some(2.0),
     };
     spec.metrics.prices = PriceList([price].into());
-    spec.metrics.cutover = Some(Cutover::At(1500));
+    spec.metrics.cutover = Some(Cutover::At(at(1500)));
     spec.metrics.names = Some(MetricNames {
         namespaces: vec!["n".into()],
         bare: true,

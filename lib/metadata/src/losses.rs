@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use tributary_model::{Tenant, rfc3339};
+use tributary_time::{Millis, Timestamp};
 
 use crate::rejection::Rejection;
 
@@ -12,9 +13,6 @@ use crate::rejection::Rejection;
 const MAX_LOSSES: usize = 32;
 /// The most edges that one loss names.
 const MAX_EDGES: usize = 8;
-/// A minute in milliseconds. Periods are widened to whole minutes, so that the reports about one
-/// event overlap.
-const MINUTE_MS: i64 = 60_000;
 
 /// All recorded losses, in the order of their ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,9 +23,9 @@ pub struct Losses(pub(crate) Vec<DataLoss>);
 pub struct DataLoss {
     /// The number by which an operator names the loss. It is zero until the loss is recorded.
     pub id: u64,
-    /// The beginning of the period, or zero if it is unknown.
-    pub from_ms: i64,
-    pub to_ms: i64,
+    /// The beginning of the period, or the epoch if it is unknown.
+    pub from: Timestamp,
+    pub to: Timestamp,
     pub shards: BTreeSet<u16>,
     pub causes: BTreeSet<LossCause>,
     /// The names of the first edges that have reported the loss.
@@ -68,8 +66,8 @@ impl Losses {
         };
         self.0.iter().any(|known| {
             (!loss.causes.contains(&LossCause::OutsideScope) || names_offender(known))
-                && known.from_ms <= loss.from_ms
-                && loss.to_ms <= known.to_ms
+                && known.from <= loss.from
+                && loss.to <= known.to
                 && loss.shards.is_subset(&known.shards)
                 && (known.tenants == loss.tenants
                     || (known.tenants.is_none() && may_be_consequence))
@@ -89,7 +87,7 @@ impl Losses {
         let is_same_event = |known: &DataLoss| {
             !known.is_acknowledged
                 && known.tenants == loss.tenants
-                && (is_full || known.overlaps(loss.from_ms, loss.to_ms))
+                && (is_full || known.overlaps(loss.from, loss.to))
         };
         if let Some(position) = self.0.iter().rposition(is_same_event) {
             return self.0[position].widen(loss);
@@ -111,17 +109,18 @@ impl Losses {
 }
 
 impl DataLoss {
+    /// Widens the period to whole minutes, so that the reports about one event overlap.
     pub fn new(
         cause: LossCause,
-        from_ms: i64,
-        to_ms: i64,
+        from: Timestamp,
+        to: Timestamp,
         shards: impl IntoIterator<Item = u16>,
     ) -> Self {
-        let start_of_minute = |time_ms: i64| time_ms.max(0) / MINUTE_MS * MINUTE_MS;
+        let start_of_minute = |time: Timestamp| time.max(Timestamp::EPOCH).floor(Millis::MINUTE);
         DataLoss {
             id: 0,
-            from_ms: start_of_minute(from_ms.min(to_ms)),
-            to_ms: start_of_minute(to_ms).saturating_add(MINUTE_MS),
+            from: start_of_minute(from.min(to)),
+            to: start_of_minute(to).saturating_add(Millis::MINUTE),
             shards: shards.into_iter().collect(),
             causes: [cause].into(),
             edges: BTreeSet::new(),
@@ -130,20 +129,20 @@ impl DataLoss {
         }
     }
 
-    /// Creates the loss of what some shards stored after `stored_ms`. Its period begins a minute
+    /// Creates the loss of what some shards stored after `stored`. Its period begins a minute
     /// earlier, since that data arrived at the edges earlier, and waited there for the end of its
     /// window.
     pub fn after(
         cause: LossCause,
-        stored_ms: i64,
-        to_ms: i64,
+        stored: Timestamp,
+        to: Timestamp,
         shards: impl IntoIterator<Item = u16>,
     ) -> Self {
-        DataLoss::new(cause, stored_ms.saturating_sub(MINUTE_MS), to_ms, shards)
+        DataLoss::new(cause, stored.saturating_sub(Millis::MINUTE), to, shards)
     }
 
-    pub fn overlaps(&self, from_ms: i64, to_ms: i64) -> bool {
-        self.from_ms <= to_ms && from_ms <= self.to_ms
+    pub fn overlaps(&self, from: Timestamp, to: Timestamp) -> bool {
+        self.from <= to && from <= self.to
     }
 
     pub fn concerns(&self, tenant: &Tenant) -> bool {
@@ -152,16 +151,16 @@ impl DataLoss {
 
     /// The period in words, to follow "data that arrived".
     pub fn period(&self) -> String {
-        let to = rfc3339::format(self.to_ms);
-        match self.from_ms {
-            0 => format!("before {to}"),
-            from_ms => format!("between {} and {to}", rfc3339::format(from_ms)),
+        let to = rfc3339::format(self.to);
+        match self.from {
+            Timestamp::EPOCH => format!("before {to}"),
+            from => format!("between {} and {to}", rfc3339::format(from)),
         }
     }
 
     fn widen(&mut self, other: DataLoss) {
-        self.from_ms = self.from_ms.min(other.from_ms);
-        self.to_ms = self.to_ms.max(other.to_ms);
+        self.from = self.from.min(other.from);
+        self.to = self.to.max(other.to);
         self.shards.extend(other.shards);
         self.causes.extend(other.causes);
         let free = MAX_EDGES.saturating_sub(self.edges.len());
@@ -189,14 +188,15 @@ mod tests {
     use super::*;
 
     fn loss(from_minute: i64, to_minute: i64, shard: u16) -> DataLoss {
-        let to_ms = to_minute * MINUTE_MS - 1;
-        DataLoss::new(LossCause::MissingBatches, from_minute * MINUTE_MS + 1, to_ms, [shard])
+        let from = Timestamp::EPOCH + Millis::from_mins(from_minute) + Millis::ONE;
+        let to = Timestamp::EPOCH + Millis::from_mins(to_minute) - Millis::ONE;
+        DataLoss::new(LossCause::MissingBatches, from, to, [shard])
     }
 
     fn open(losses: &Losses) -> Vec<(u64, i64, i64, usize)> {
-        let brief = |loss: &DataLoss| {
-            (loss.id, loss.from_ms / MINUTE_MS, loss.to_ms / MINUTE_MS, loss.shards.len())
-        };
+        let minute = |time: Timestamp| (time - Timestamp::EPOCH) / Millis::MINUTE;
+        let brief =
+            |loss: &DataLoss| (loss.id, minute(loss.from), minute(loss.to), loss.shards.len());
         losses.unacknowledged().map(brief).collect()
     }
 

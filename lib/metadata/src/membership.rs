@@ -10,6 +10,7 @@ use tributary_proto::link::{CoreMember, Cores};
 use tributary_proto::node::CoreAddress;
 use tributary_proto::{EdgeId, Timeline};
 use tributary_ring::REPLICAS;
+use tributary_time::Timestamp;
 use tributary_tls::pki::TrustedCas;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -54,7 +55,7 @@ pub struct Membership {
 pub struct Rebuild {
     pub core: u64,
     /// The time up to which the backup is restored, or `None` to restore all of it.
-    pub until_ms: Option<i64>,
+    pub until: Option<Timestamp>,
     /// Whether the shard begins empty if neither a replica nor the backup has it, and begins
     /// before a gap in the backup. Otherwise it waits for the operator.
     pub accepts_loss: bool,

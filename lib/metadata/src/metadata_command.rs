@@ -9,6 +9,7 @@ use tributary_model::{EdgeScope, Feed};
 use tributary_proto::link::CoreMember;
 use tributary_proto::{ShardId, Timeline};
 use tributary_ring::REPLICAS;
+use tributary_time::Timestamp;
 use tributary_tls::pki::PeerName;
 
 use crate::audit::AuditRecord;
@@ -61,7 +62,7 @@ pub enum MetadataCommand {
     /// Forgets the edges that have signed off long ago. Their keys are not revoked, so they can
     /// join again with their data folders.
     ExpireEdges {
-        now_ms: i64,
+        now: Timestamp,
     },
     /// Adds a core, or changes its address, zone or build. A new core replaces an earlier one with
     /// its name.
@@ -101,7 +102,7 @@ pub enum MetadataCommand {
     CreateToken {
         fingerprint: Fingerprint,
         token: Token,
-        now_ms: i64,
+        now: Timestamp,
     },
     RevokeToken {
         fingerprint: Fingerprint,
@@ -111,7 +112,7 @@ pub enum MetadataCommand {
     /// Removes the registration of the node with this public key.
     EndRegistration {
         key: String,
-        now_ms: i64,
+        now: Timestamp,
     },
     ChangeRollout(RolloutChange),
     PutRuleFiles {
@@ -152,7 +153,7 @@ pub enum MetadataCommand {
     ChangeCa(CaChange),
     SignOut {
         user: Fingerprint,
-        now_ms: i64,
+        now: Timestamp,
     },
 }
 
@@ -182,7 +183,7 @@ impl ClusterMetadata {
                 self.deletes = Some(log);
             }
             MetadataCommand::SetScope { edge, scope } => self.set_scope(edge, scope)?,
-            MetadataCommand::ExpireEdges { now_ms } => self.expire_edges(now_ms),
+            MetadataCommand::ExpireEdges { now } => self.expire_edges(now),
             MetadataCommand::RemoveEdges { ids } => self.edges.retain(|id, _| !ids.contains(id)),
             MetadataCommand::PutCore { id, member } => self.put_core(id, member)?,
             MetadataCommand::DrainCore { id, force } => self.drain_core(id, force)?,
@@ -219,19 +220,19 @@ impl ClusterMetadata {
                 Arc::make_mut(&mut self.tenant_registry).set_default_retention(to.retention.into());
             }
             MetadataCommand::ChangeCa(change) => self.change_ca(change)?,
-            MetadataCommand::SignOut { user, now_ms } => {
-                Arc::make_mut(&mut self.sign_outs).add(user, now_ms);
+            MetadataCommand::SignOut { user, now } => {
+                Arc::make_mut(&mut self.sign_outs).add(user, now);
             }
             MetadataCommand::FinishUpgrade => self.finish_upgrade()?,
             MetadataCommand::ChangeRegistry(change) => self.change_registry(change)?,
-            MetadataCommand::CreateToken { fingerprint, token, now_ms } => {
-                Arc::make_mut(&mut self.registrations).add_token(fingerprint, token, now_ms);
+            MetadataCommand::CreateToken { fingerprint, token, now } => {
+                Arc::make_mut(&mut self.registrations).add_token(fingerprint, token, now);
             }
             MetadataCommand::RevokeToken { fingerprint } => {
                 Arc::make_mut(&mut self.registrations).tokens.remove(&fingerprint);
             }
             MetadataCommand::Join(applicant) => self.join(&applicant)?,
-            MetadataCommand::EndRegistration { key, now_ms } => self.end_registration(&key, now_ms),
+            MetadataCommand::EndRegistration { key, now } => self.end_registration(&key, now),
             MetadataCommand::PutRuleFiles { files, expected } => {
                 self.put_rule_files(files, &expected)?;
             }
@@ -240,7 +241,7 @@ impl ClusterMetadata {
                 Arc::make_mut(&mut self.rollout).apply(change, &self.registrations)?;
             }
             MetadataCommand::BeginRebuild { shard, timeline, core, accepts_loss } => {
-                self.begin_rebuild(shard, timeline, Rebuild { core, until_ms: None, accepts_loss });
+                self.begin_rebuild(shard, timeline, Rebuild { core, until: None, accepts_loss });
             }
             MetadataCommand::FinishRebuilds { timelines } => {
                 for (shard, timeline) in timelines {
@@ -276,7 +277,7 @@ impl ClusterMetadata {
             self.membership.edges_of_cores.insert(id.clone());
         }
         // An earlier data folder that was sent completely is of no further interest.
-        self.edges.retain(|_, known| known.name != member.name || known.signed_off_ms.is_none());
+        self.edges.retain(|_, known| known.name != member.name || known.signed_off.is_none());
         self.edges.insert(id, member);
         Ok(())
     }
@@ -352,7 +353,7 @@ impl ClusterMetadata {
     }
 
     fn join(&mut self, applicant: &Applicant) -> Result<(), Rejection> {
-        let Applicant { key, now_ms, .. } = applicant;
+        let Applicant { key, now, .. } = applicant;
         if self.registrations.for_key(key).is_some() {
             return Ok(());
         }
@@ -363,27 +364,26 @@ impl ClusterMetadata {
         if let Some(earlier) =
             self.registrations.nodes.get(&name).map(|earlier| earlier.key.clone())
         {
-            self.end_registration(&earlier, *now_ms);
+            self.end_registration(&earlier, *now);
         }
         Arc::make_mut(&mut self.registrations).nodes.insert(name, node);
         Ok(())
     }
 
-    fn end_registration(&mut self, key: &str, now_ms: i64) {
+    fn end_registration(&mut self, key: &str, now: Timestamp) {
         match self.registrations.for_key(key).map(|(name, _)| name.clone()) {
             Some(name) if name.is_core() => self.revoke_core(key.to_owned()),
             Some(name) => {
                 let registrations = Arc::make_mut(&mut self.registrations);
                 registrations.nodes.remove(&name);
-                registrations.end_edge(key.to_owned(), now_ms);
+                registrations.end_edge(key.to_owned(), now);
             }
             None => {}
         }
     }
 
-    fn expire_edges(&mut self, now_ms: i64) {
-        let expired: Vec<_> =
-            self.edges.extract_if(.., |_, edge| edge.has_expired(now_ms)).collect();
+    fn expire_edges(&mut self, now: Timestamp) {
+        let expired: Vec<_> = self.edges.extract_if(.., |_, edge| edge.has_expired(now)).collect();
         for (_, EdgeMember { name, .. }) in expired {
             if self.edges.values().all(|other| other.name != name) {
                 Arc::make_mut(&mut self.registrations).nodes.remove(&name);

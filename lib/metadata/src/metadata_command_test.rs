@@ -1,6 +1,7 @@
 use tributary_access::{Fingerprint, RegistryChange, TenantSpec};
 use tributary_model::{Duration, Tenant};
 use tributary_proto::link::{CoreMember, Levels};
+use tributary_time::Timestamp;
 
 use super::cluster_metadata::{ClusterMetadata, EdgeMember};
 use super::membership::{Departure, Membership, ReplaceRejection};
@@ -8,6 +9,10 @@ use super::metadata_command::MetadataCommand;
 use super::metadata_command::MetadataCommand::*;
 use super::registrations::{Applicant, Token};
 use super::settings::Settings;
+
+fn at(ms: i64) -> Timestamp {
+    Timestamp::from_ms(ms)
+}
 
 fn core(number: u64, zone: char, newest: u32) -> CoreMember {
     let levels = Some(Levels { oldest: 1, newest });
@@ -134,7 +139,7 @@ fn the_level_rises_once_all_cores_read_it_and_then_keeps_only_old_cores_out() {
             name: "edge/x".parse().unwrap(),
             region: String::new(),
             levels: Levels { oldest, newest },
-            signed_off_ms: None,
+            signed_off: None,
         };
         JoinEdge { id: "07".into(), member }
     };
@@ -156,8 +161,8 @@ fn the_level_rises_once_all_cores_read_it_and_then_keeps_only_old_cores_out() {
 fn create_token(secret: &str, token: Token) -> MetadataCommand {
     CreateToken {
         fingerprint: Fingerprint::digest(secret),
-        token: Token { expires_ms: 10, ..token },
-        now_ms: 0,
+        token: Token { expires: at(10), ..token },
+        now: at(0),
     }
 }
 
@@ -168,7 +173,7 @@ fn applicant(secret: &str, key: &str) -> Applicant {
         key: key.into(),
         is_core: false,
         wanted_name: "host".into(),
-        now_ms: 9,
+        now: at(9),
         region: "wish".into(),
         hosts: vec!["wish".into()],
     }
@@ -182,7 +187,7 @@ fn a_token_admits_as_many_keys_as_it_allows_each_under_a_free_name() {
     state.apply(create.clone()).unwrap();
     for (wrong, reason) in [
         (applicant("other", "k1"), "unknown"),
-        (Applicant { now_ms: 10, ..applicant("t", "k1") }, "expired"),
+        (Applicant { now: at(10), ..applicant("t", "k1") }, "expired"),
         (Applicant { is_core: true, ..applicant("t", "k1") }, "other role"),
     ] {
         assert!(state.apply(Join(wrong)).unwrap_err().to_string().contains(reason), "{reason}");
@@ -215,13 +220,14 @@ fn only_a_token_for_any_region_lets_an_edge_name_its_region_and_hosts() {
 fn only_an_edge_that_has_signed_off_expires_and_it_can_join_again() {
     let mut state = cluster("a");
     let name = "edge/host".parse().unwrap();
-    let report = |id: &str, signed_off_ms| {
+    let report = |id: &str, signed_off_ms: Option<i64>| {
         let name = "edge/host".parse().unwrap();
         let levels = Levels { oldest: 1, newest: 1 };
-        let member = EdgeMember { name, region: String::new(), levels, signed_off_ms };
+        let signed_off = signed_off_ms.map(at);
+        let member = EdgeMember { name, region: String::new(), levels, signed_off };
         JoinEdge { id: id.into(), member }
     };
-    let expire = |now_ms| ExpireEdges { now_ms: now_ms + EdgeMember::EXPIRES_AFTER_MS };
+    let expire = |now_ms| ExpireEdges { now: at(now_ms) + EdgeMember::EXPIRES_AFTER };
     let mut ids_after = |commands: Vec<MetadataCommand>| {
         for command in commands {
             state.apply(command).unwrap();

@@ -7,15 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_access::Fingerprint;
 use tributary_model::{EdgeScope, Tenant};
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 use tributary_tls::pki::PeerName;
 
 /// How long the public key of a removed edge is remembered. No certificate for the link lives as
 /// long.
-const REMEMBER_ENDED_MS: i64 = 32 * DAY_MS;
+const REMEMBER_ENDED: Millis = Millis::from_days(32);
 /// The time for which an expired token is remembered, so that a joining node learns why it is
 /// rejected.
-const REMEMBER_EXPIRED_MS: i64 = 7 * DAY_MS;
+const REMEMBER_EXPIRED: Millis = Millis::from_days(7);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Registrations {
@@ -24,7 +24,7 @@ pub struct Registrations {
     pub nodes: BTreeMap<PeerName, Registration>,
     /// The public keys of removed edges, whose certificates may still be valid, each with the time
     /// of the removal.
-    pub ended: BTreeMap<String, i64>,
+    pub ended: BTreeMap<String, Timestamp>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub struct Token {
     pub location: String,
     pub hosts: Vec<String>,
     pub uses_left: u32,
-    pub expires_ms: i64,
+    pub expires: Timestamp,
     /// The scope of the edges, without their region. Tokens of format level 1 have none.
     pub scope: Option<EdgeScope>,
 }
@@ -74,7 +74,7 @@ pub struct Applicant {
     pub is_core: bool,
     /// The name that the node asks for. It is valid, has no role, and leaves space for a suffix.
     pub wanted_name: String,
-    pub now_ms: i64,
+    pub now: Timestamp,
     /// The region that an edge asks for. It counts only if the token is for any region.
     pub region: String,
     /// The host names that an edge asks for. They count only if the token is for any region.
@@ -123,12 +123,12 @@ impl Registrations {
 
     /// Returns the name that an applicant would get, and its token.
     pub fn admit(&self, applicant: &Applicant) -> Result<(PeerName, &Token), JoinRejection> {
-        let Applicant { key, is_core, wanted_name, now_ms, .. } = applicant;
+        let Applicant { key, is_core, wanted_name, now, .. } = applicant;
         let refusal = |fault| Err(JoinRejection::Token { fault, is_core: *is_core });
         let token = match self.tokens.get(&applicant.token) {
             None => return refusal(TokenFault::Unknown),
             Some(token) if token.is_for_cores != *is_core => return refusal(TokenFault::OtherRole),
-            Some(token) if token.expires_ms <= *now_ms => return refusal(TokenFault::Expired),
+            Some(token) if token.expires <= *now => return refusal(TokenFault::Expired),
             Some(token) if token.uses_left == 0 => return refusal(TokenFault::UsedUp),
             Some(token) => token,
         };
@@ -143,8 +143,8 @@ impl Registrations {
 
     /// Adds a token, and forgets those that have expired long ago. A known token stays as it is: a
     /// repeated command must not give back the uses that were taken meanwhile.
-    pub(crate) fn add_token(&mut self, fingerprint: Fingerprint, token: Token, now_ms: i64) {
-        self.tokens.retain(|_, token| token.expires_ms > now_ms - REMEMBER_EXPIRED_MS);
+    pub(crate) fn add_token(&mut self, fingerprint: Fingerprint, token: Token, now: Timestamp) {
+        self.tokens.retain(|_, token| token.expires > now - REMEMBER_EXPIRED);
         self.tokens.entry(fingerprint).or_insert(token);
     }
 
@@ -185,8 +185,8 @@ impl Registrations {
         }
     }
 
-    pub(crate) fn end_edge(&mut self, key: String, now_ms: i64) {
-        self.ended.retain(|_, ended_ms| *ended_ms > now_ms - REMEMBER_ENDED_MS);
-        self.ended.insert(key, now_ms);
+    pub(crate) fn end_edge(&mut self, key: String, now: Timestamp) {
+        self.ended.retain(|_, ended| *ended > now - REMEMBER_ENDED);
+        self.ended.insert(key, now);
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Cores};
+use tributary_time::Timestamp;
 use tributary_tls::pki::PeerName;
 
 use crate::cluster_metadata::{ClusterMetadata, Placement};
@@ -21,7 +22,7 @@ pub struct RestoredState {
     pub rule_states: RuleStates,
     /// The cluster's new generation, which is higher than all earlier ones.
     pub generation: u16,
-    pub until_ms: Option<i64>,
+    pub until: Option<Timestamp>,
     /// Whether the result is a cluster of its own, which knows none of the old nodes.
     pub is_copy: bool,
 }
@@ -107,11 +108,8 @@ impl RestoredState {
             old.cores.values().map(|core| &core.key).chain(registered.map(|(_, node)| &node.key));
         old.revoked_keys.extend(keys.filter(|key| !key.is_empty()).cloned());
         old.revoked_keys.retain(|key| cores.values().all(|core| core.key != *key));
-        let rebuild = |shard| Rebuild {
-            core: rebuilder(shard),
-            until_ms: self.until_ms,
-            accepts_loss: false,
-        };
+        let rebuild =
+            |shard| Rebuild { core: rebuilder(shard), until: self.until, accepts_loss: false };
         Membership {
             version: self.first_version(),
             cores,

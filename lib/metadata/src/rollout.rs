@@ -12,12 +12,13 @@
 
 use std::collections::BTreeMap;
 
+use tributary_time::{Millis, Timestamp};
 use tributary_tls::pki::PeerName;
 
 use crate::registrations::Registrations;
 
 /// How long the upgrade lock lasts if its node never reports.
-const LOCK_TIMEOUT_MS: i64 = 15 * 60_000;
+const LOCK_TIMEOUT: Millis = Millis::from_mins(15);
 /// The number of failed releases that are remembered for each node.
 const MAX_FAILURES: usize = 8;
 
@@ -44,12 +45,12 @@ pub struct Installation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpgradeLock {
     pub release: String,
-    pub(crate) until_ms: i64,
+    pub(crate) until: Timestamp,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RolloutChange {
-    AcquireLock { node: PeerName, release: String, now_ms: i64 },
+    AcquireLock { node: PeerName, release: String, now: Timestamp },
     Installed { node: PeerName, release: String, is_automatic: bool },
     Failed { node: PeerName, release: String, reason: String },
     ForgetFailures,
@@ -70,8 +71,8 @@ pub enum LockRejection {
 
 impl Installation {
     /// The node's upgrade lock, unless it has expired.
-    pub fn lock_at(&self, now_ms: i64) -> Option<&UpgradeLock> {
-        self.lock.as_ref().filter(|lock| lock.until_ms > now_ms)
+    pub fn lock_at(&self, now: Timestamp) -> Option<&UpgradeLock> {
+        self.lock.as_ref().filter(|lock| lock.until > now)
     }
 }
 
@@ -82,7 +83,7 @@ impl Rollout {
         &self,
         node: &PeerName,
         release: &str,
-        now_ms: i64,
+        now: Timestamp,
         registrations: &Registrations,
     ) -> Result<(), LockRejection> {
         let can_hold_up = |other: &PeerName| {
@@ -110,7 +111,7 @@ impl Rollout {
             }
         }
         for (other, installation) in relevant().filter(|(other, _)| *other != node) {
-            if installation.lock_at(now_ms).is_some() {
+            if installation.lock_at(now).is_some() {
                 return Err(LockRejection::HeldBy(other.clone()));
             }
             if follows_cores && other.is_core() && !has_archive(installation) {
@@ -126,13 +127,13 @@ impl Rollout {
         registrations: &Registrations,
     ) -> Result<(), LockRejection> {
         match change {
-            RolloutChange::AcquireLock { node, release, now_ms } => {
-                self.check_lock(&node, &release, now_ms, registrations)?;
+            RolloutChange::AcquireLock { node, release, now } => {
+                self.check_lock(&node, &release, now, registrations)?;
                 if node.is_core() {
                     self.latest.clone_from(&release);
                 }
                 self.nodes.entry(node).or_default().lock =
-                    Some(UpgradeLock { release, until_ms: now_ms + LOCK_TIMEOUT_MS });
+                    Some(UpgradeLock { release, until: now + LOCK_TIMEOUT });
             }
             RolloutChange::Installed { node, release, is_automatic } => {
                 if node.is_core() {
@@ -184,7 +185,7 @@ mod tests {
             self.change(RolloutChange::AcquireLock {
                 node: name(node),
                 release: release.into(),
-                now_ms,
+                now: Timestamp::from_ms(now_ms),
             })
         }
 
@@ -232,11 +233,11 @@ mod tests {
         rollout.install("core/2", "new");
         rollout.take("edge/a", "new+edge", 0).unwrap();
         assert_eq!(
-            rollout.take("edge/b", "new+edge", LOCK_TIMEOUT_MS - 1),
+            rollout.take("edge/b", "new+edge", LOCK_TIMEOUT.as_ms() - 1),
             Err(HeldBy(name("edge/a")))
         );
         rollout
-            .take("edge/b", "new+edge", LOCK_TIMEOUT_MS)
+            .take("edge/b", "new+edge", LOCK_TIMEOUT.as_ms())
             .expect("the upgrade lock of a silent node expires");
     }
 
@@ -251,7 +252,7 @@ mod tests {
         assert!(matches!(rollout.take("edge/a", "bad+edge", 0), Err(HasFailed { .. })));
         rollout.fail("core/2", "old");
         rollout
-            .check_lock(&name("core/2"), "old", 0, &Registrations::default())
+            .check_lock(&name("core/2"), "old", Timestamp::EPOCH, &Registrations::default())
             .expect("the core runs this release");
         assert_eq!(rollout.latest, "bad");
         rollout.install("core/1", "old");

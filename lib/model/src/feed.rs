@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tributary_time::Millis;
+
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::edge_scope::EdgeScope;
 use crate::tenant::Tenant;
@@ -22,7 +24,7 @@ const TENANT_BYTES: usize = 5;
 pub struct Feed {
     /// The most by which a healthy edge's watermark lags behind the clock: its window plus its
     /// grace period. `None` if the edge has not reported a feed.
-    pub max_lag_ms: Option<u32>,
+    pub max_lag: Option<Millis>,
     tenants: BTreeMap<Tenant, TenantFeed>,
     /// The series that the edge may send for any tenant, beside those that `tenants` lists.
     others: TenantFeed,
@@ -75,7 +77,7 @@ impl Feed {
 
     /// Adds all series of a later feed of the same edge.
     pub fn merge(&mut self, later: &Feed) {
-        self.max_lag_ms = later.max_lag_ms;
+        self.max_lag = later.max_lag;
         for (tenant, series) in &later.tenants {
             self.tenants.entry(tenant.clone()).or_default().merge(series);
         }
@@ -171,7 +173,8 @@ impl Feed {
 
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        w.varint(self.max_lag_ms.unwrap_or(0));
+        let max_lag_ms = self.max_lag.unwrap_or_default().as_ms();
+        w.varint(max_lag_ms.clamp(0, u32::MAX.into()) as u32);
         self.others.encode(&mut w);
         w.varint_u64(self.tenants.len() as u64);
         for (tenant, series) in &self.tenants {
@@ -186,7 +189,8 @@ impl Feed {
             return Err(DecodeError::Bad("size of a feed"));
         }
         let mut r = Reader::new(encoded);
-        let max_lag_ms = r.varint()?.try_into().map_err(|_| DecodeError::Bad("lag"))?;
+        let max_lag_ms = u32::try_from(r.varint()?).map_err(|_| DecodeError::Bad("lag"))?;
+        let max_lag = Some(Millis::from_ms(max_lag_ms.into()));
         let others = TenantFeed::decode(&mut r)?;
         let mut tenants = BTreeMap::new();
         for _ in 0..r.varint()? {
@@ -194,7 +198,7 @@ impl Feed {
             tenants.insert(tenant, TenantFeed::decode(&mut r)?);
         }
         r.finish()?;
-        Ok(Feed { max_lag_ms: Some(max_lag_ms), tenants, others, is_confined: false })
+        Ok(Feed { max_lag, tenants, others, is_confined: false })
     }
 }
 

@@ -51,7 +51,7 @@ pub use histogram::{
     HistogramBucket, HistogramPart, InvalidHistogram, MixedSchemas, NativeHistogram,
 };
 pub use labels::{Labels, METRIC_NAME};
-pub use limits::{Limit, LimitExceeded, MAX_AHEAD_MS};
+pub use limits::{Limit, LimitExceeded, MAX_AHEAD};
 pub use metadata::Metadata;
 pub use otlp_metrics::OtlpMetrics;
 pub use sample::{Point, SeriesId, keep_first_values, points_bytes};

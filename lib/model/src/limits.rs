@@ -6,10 +6,11 @@
 //! can change the first six, `rules` and `rule_bytes`.
 
 use thiserror::Error;
+use tributary_time::Millis;
 
-/// The most by which a sample's timestamp may be ahead of its time of receipt, in milliseconds. So
-/// a wrong clock creates no partitions in the future.
-pub const MAX_AHEAD_MS: i64 = 10 * 60 * 1000;
+/// The most by which a sample's timestamp may be ahead of its time of receipt. So a wrong clock
+/// creates no partitions in the future.
+pub const MAX_AHEAD: Millis = Millis::from_mins(10);
 
 /// An upper bound on a size or a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 
+use tributary_time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{Reader, Writer};
@@ -71,15 +72,15 @@ fn metric_name(labels: &[u8]) -> Option<&[u8]> {
     None
 }
 
-/// One sample of a series: its time in milliseconds, and its value.
-pub type Point = (i64, SampleValue);
+/// One sample of a series: its time and its value.
+pub type Point = (Timestamp, SampleValue);
 
 /// Sorts points by time, and keeps the first of each time. Returns how many of the others had
 /// another value.
 pub fn keep_first_values(points: &mut Vec<Point>) -> u64 {
     let mut conflicts = 0;
     if !points.is_sorted_by(|a, b| a.0 < b.0) {
-        points.sort_by_key(|(time_ms, _)| *time_ms);
+        points.sort_by_key(|(time, _)| *time);
         points.dedup_by(|later, first| {
             conflicts += u64::from(later.0 == first.0 && later.1 != first.1);
             later.0 == first.0

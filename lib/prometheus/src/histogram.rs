@@ -5,6 +5,7 @@
 
 use prost::Message;
 use tributary_model::{InvalidHistogram, NativeHistogram, Point, SampleValue};
+use tributary_time::Timestamp;
 
 #[derive(Message)]
 pub struct Histogram {
@@ -65,7 +66,7 @@ const GAUGE: i32 = 3;
 const MAX_EXACT: f64 = (1u64 << 53) as f64;
 
 impl Histogram {
-    pub(crate) fn new(time_ms: i64, histogram: &NativeHistogram) -> Self {
+    pub(crate) fn new(time: Timestamp, histogram: &NativeHistogram) -> Self {
         let NativeHistogram { schema, count, sum, zero_threshold, zero_count, .. } = *histogram;
         let counts = || histogram.buckets().map(|bucket| bucket.count);
         // Receivers reject integers that do not add up to the count.
@@ -89,7 +90,7 @@ impl Histogram {
             positive_deltas: positive.deltas,
             positive_counts: positive.counts,
             reset_hint: if histogram.is_gauge { GAUGE } else { 0 },
-            time_ms,
+            time_ms: time.as_ms(),
             custom_values: histogram.custom_bounds.clone(),
         }
     }
@@ -116,8 +117,9 @@ impl Histogram {
 
     /// Checks the histogram, and returns it as a sample within the limits.
     pub fn into_point(self) -> Result<Point, InvalidHistogram> {
+        let time = Timestamp::from_ms(self.time_ms);
         if self.sum.to_bits() == SampleValue::STALE_BITS {
-            return Ok((self.time_ms, SampleValue::STALE));
+            return Ok((time, SampleValue::STALE));
         }
         let histogram = NativeHistogram {
             is_gauge: self.reset_hint == GAUGE,
@@ -130,7 +132,7 @@ impl Histogram {
             negative: buckets(&self.negative_spans, &self.negative_deltas, self.negative_counts)?,
             custom_bounds: self.custom_values,
         };
-        Ok((self.time_ms, (&histogram.normalized()?).into()))
+        Ok((time, (&histogram.normalized()?).into()))
     }
 }
 
@@ -236,9 +238,10 @@ mod tests {
             let count = positive.iter().map(|(_, count)| 2.0 * count).sum::<f64>() + 1.0;
             let negative = positive.clone();
             let histogram = NativeHistogram { is_gauge, schema: 2, count, zero_count: 1.0, positive, negative, ..Default::default() };
-            let sent = Histogram::decode(&*Histogram::new(7, &histogram).encode_to_vec()).unwrap();
+            let time = Timestamp::from_ms(7);
+            let sent = Histogram::decode(&*Histogram::new(time, &histogram).encode_to_vec()).unwrap();
             prop_assert!(unit < 1.0 || sent.count_int.is_some());
-            prop_assert_eq!(sent.into_point(), Ok((7, (&histogram).into())));
+            prop_assert_eq!(sent.into_point(), Ok((time, (&histogram).into())));
         }
     }
 }

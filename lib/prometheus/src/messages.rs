@@ -2,6 +2,7 @@
 
 use prost::Message;
 use tributary_model::{Labels, Point, keep_first_values};
+use tributary_time::Timestamp;
 
 use crate::histogram::Histogram;
 
@@ -59,7 +60,7 @@ impl TimeSeries {
         let mut points: Vec<_> = self
             .samples
             .iter()
-            .map(|sample| (sample.time_ms, f64::from_bits(sample.value).into()))
+            .map(|sample| (Timestamp::from_ms(sample.time_ms), f64::from_bits(sample.value).into()))
             .collect();
         for histogram in self.histograms {
             points.push(histogram.into_point().map_err(|error| format!("{labels}: {error}"))?);
@@ -72,10 +73,10 @@ impl TimeSeries {
 pub(crate) fn by_kind(points: &[Point]) -> (Vec<Sample>, Vec<Histogram>) {
     let mut samples = Vec::new();
     let mut histograms = Vec::new();
-    for (time_ms, value) in points {
+    for (time, value) in points {
         match value.histogram() {
-            Some(histogram) => histograms.push(Histogram::new(*time_ms, &histogram)),
-            None => samples.push(Sample { value: value.float().to_bits(), time_ms: *time_ms }),
+            Some(histogram) => histograms.push(Histogram::new(*time, &histogram)),
+            None => samples.push(Sample { value: value.float().to_bits(), time_ms: time.as_ms() }),
         }
     }
     (samples, histograms)

@@ -2,6 +2,7 @@
 //! they are stored.
 
 use prost::Message;
+use tributary_time::Timestamp;
 
 use crate::messages::{SeriesList, SeriesPoints, TimeSeries};
 
@@ -45,10 +46,11 @@ struct Response {
     results: Vec<SeriesList>,
 }
 
-/// The compressed body of a request for the samples with `after_ms < time <= until_ms`.
-pub fn encode_request(matchers: Vec<Matcher>, after_ms: i64, until_ms: i64) -> Vec<u8> {
-    let request =
-        Request { queries: vec![Query { start_ms: after_ms + 1, end_ms: until_ms, matchers }] };
+/// The compressed body of a request for the samples with `after < time <= until`.
+pub fn encode_request(matchers: Vec<Matcher>, after: Timestamp, until: Timestamp) -> Vec<u8> {
+    let request = Request {
+        queries: vec![Query { start_ms: after.as_ms() + 1, end_ms: until.as_ms(), matchers }],
+    };
     snap::raw::Encoder::new().compress_vec(&request.encode_to_vec()).expect("it is short")
 }
 

@@ -2,19 +2,17 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Milliseconds in a day.
-pub const DAY_MS: i64 = 24 * 3600 * 1000;
+use tributary_time::{Millis, NanoTimestamp, Timestamp};
 
-/// A clock counts as wrong if it differs from the cluster time by more milliseconds than this.
-pub const MAX_CLOCK_OFFSET_MS: u64 = 30_000;
+/// A clock counts as wrong if it differs from the cluster time by more than this.
+pub const MAX_CLOCK_OFFSET: Millis = Millis::from_secs(30);
 
 /// A node's wall clock. Timers use tokio, which the simulator replaces.
 pub trait Clock: Send + Sync + 'static {
-    /// Nanoseconds since the epoch.
-    fn now_ns(&self) -> u64;
+    fn now_ns(&self) -> NanoTimestamp;
 
-    fn now_ms(&self) -> i64 {
-        (self.now_ns() / 1_000_000) as i64
+    fn now(&self) -> Timestamp {
+        self.now_ns().to_timestamp()
     }
 }
 
@@ -23,10 +21,10 @@ pub trait Clock: Send + Sync + 'static {
 pub struct SystemClock;
 
 impl Clock for SystemClock {
-    fn now_ns(&self) -> u64 {
+    fn now_ns(&self) -> NanoTimestamp {
         // A clock before 1970 counts as 1970. Spans are then dropped with reason `future`, which a
         // metric counts.
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX)
+        NanoTimestamp::from_ns(u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX))
     }
 }

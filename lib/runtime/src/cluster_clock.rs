@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tributary_time::{NanoTimestamp, Timestamp};
 
 use crate::clock::Clock;
 
@@ -15,8 +16,8 @@ const TOLERANCE_NS: u64 = 1_000_000_000;
 /// clock is never seen, not even until the cores next compare their clocks.
 pub struct ClusterClock {
     own: Arc<dyn Clock>,
-    /// The last agreed time in nanoseconds, and when that was.
-    agreed: Mutex<Option<(u64, Instant)>>,
+    /// The last agreed time, and when that was.
+    agreed: Mutex<Option<(NanoTimestamp, Instant)>>,
 }
 
 impl ClusterClock {
@@ -26,15 +27,14 @@ impl ClusterClock {
     }
 
     /// The time of the machine's clock, right or wrong.
-    pub fn own_ms(&self) -> i64 {
-        self.own.now_ms()
+    pub fn own(&self) -> Timestamp {
+        self.own.now()
     }
 
     /// Records the time on which the cores agree now. With `None`, this clock shows the machine's
     /// time.
-    pub fn set(&self, agreed_ms: Option<i64>) {
-        let in_ns = |time_ms: i64| time_ms.max(0).unsigned_abs().saturating_mul(1_000_000);
-        *self.agreed.lock() = agreed_ms.map(|time_ms| (in_ns(time_ms), Instant::now()));
+    pub fn set(&self, agreed: Option<Timestamp>) {
+        *self.agreed.lock() = agreed.map(|time| (time.into(), Instant::now()));
     }
 
     pub fn is_set(&self) -> bool {
@@ -43,11 +43,15 @@ impl ClusterClock {
 }
 
 impl Clock for ClusterClock {
-    fn now_ns(&self) -> u64 {
-        let own_ns = self.own.now_ns();
-        let Some((agreed_ns, at)) = *self.agreed.lock() else { return own_ns };
-        let expected_ns = agreed_ns.saturating_add(at.elapsed().as_nanos() as u64);
-        if own_ns.abs_diff(expected_ns) <= TOLERANCE_NS { own_ns } else { expected_ns }
+    fn now_ns(&self) -> NanoTimestamp {
+        let own = self.own.now_ns();
+        let Some((agreed, at)) = *self.agreed.lock() else { return own };
+        let expected_ns = agreed.as_ns().saturating_add(at.elapsed().as_nanos() as u64);
+        if own.as_ns().abs_diff(expected_ns) <= TOLERANCE_NS {
+            own
+        } else {
+            NanoTimestamp::from_ns(expected_ns)
+        }
     }
 }
 
@@ -60,16 +64,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_machines_clock_counts_only_while_it_is_near_the_agreed_time() {
-        let own = Arc::new(ManualClock::at_ms(50_000));
+        let own = Arc::new(ManualClock::at(Timestamp::from_ms(50_000)));
         let clock = ClusterClock::new(own.clone());
-        assert_eq!(clock.now_ms(), 50_000);
-        clock.set(Some(50_400));
-        assert_eq!(clock.now_ms(), 50_000);
+        assert_eq!(clock.now().as_ms(), 50_000);
+        clock.set(Some(Timestamp::from_ms(50_400)));
+        assert_eq!(clock.now().as_ms(), 50_000);
 
-        own.set_ms(900_000);
+        own.set(Timestamp::from_ms(900_000));
         tokio::time::advance(Duration::from_secs(10)).await;
-        assert_eq!((clock.now_ms(), clock.own_ms()), (60_400, 900_000));
-        own.set_ms(60_100);
-        assert_eq!(clock.now_ms(), 60_100);
+        assert_eq!((clock.now().as_ms(), clock.own().as_ms()), (60_400, 900_000));
+        own.set(Timestamp::from_ms(60_100));
+        assert_eq!(clock.now().as_ms(), 60_100);
     }
 }

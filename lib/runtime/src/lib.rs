@@ -26,7 +26,7 @@ pub mod testing;
 
 pub use backoff::Backoff;
 pub use budget::{Budget, BudgetMetrics, NamedBudget, Permit, Share, fits_share};
-pub use clock::{Clock, DAY_MS, MAX_CLOCK_OFFSET_MS, SystemClock};
+pub use clock::{Clock, MAX_CLOCK_OFFSET, SystemClock};
 pub use cluster_clock::ClusterClock;
 pub use cpu_meter::CpuMeter;
 pub use histogram::Histogram;

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use tributary_time::{NanoTimestamp, Timestamp};
 
 use crate::Clock;
 
@@ -14,22 +15,22 @@ pub struct ManualClock {
 }
 
 impl ManualClock {
-    pub fn at_ms(now_ms: i64) -> Self {
-        ManualClock { now_ms: now_ms.into() }
+    pub fn at(now: Timestamp) -> Self {
+        ManualClock { now_ms: now.as_ms().into() }
     }
 
-    pub fn set_ms(&self, now_ms: i64) {
-        self.now_ms.store(now_ms, Relaxed);
+    pub fn set(&self, now: Timestamp) {
+        self.now_ms.store(now.as_ms(), Relaxed);
     }
 }
 
 impl Clock for ManualClock {
-    fn now_ns(&self) -> u64 {
-        (self.now_ms().max(0) as u64).saturating_mul(1_000_000)
+    fn now_ns(&self) -> NanoTimestamp {
+        self.now().into()
     }
 
-    fn now_ms(&self) -> i64 {
-        self.now_ms.load(Relaxed)
+    fn now(&self) -> Timestamp {
+        Timestamp::from_ms(self.now_ms.load(Relaxed))
     }
 }
 
@@ -37,14 +38,14 @@ impl Clock for ManualClock {
 #[derive(Debug)]
 pub struct TokioClock {
     began: Instant,
-    from_ns: u64,
+    from: NanoTimestamp,
     ahead_ms: AtomicU64,
 }
 
 impl TokioClock {
-    /// Creates a clock whose current time is `now_ns`.
-    pub fn starting_at_ns(now_ns: u64) -> Self {
-        TokioClock { began: Instant::now(), from_ns: now_ns, ahead_ms: AtomicU64::new(0) }
+    /// Creates a clock whose current time is `now`.
+    pub fn starting_at(now: NanoTimestamp) -> Self {
+        TokioClock { began: Instant::now(), from: now, ahead_ms: AtomicU64::new(0) }
     }
 
     /// Makes the clock show a time that is `ahead` of its own.
@@ -54,8 +55,9 @@ impl TokioClock {
 }
 
 impl Clock for TokioClock {
-    fn now_ns(&self) -> u64 {
+    fn now_ns(&self) -> NanoTimestamp {
         let ahead_ns = self.ahead_ms.load(Relaxed) * 1_000_000;
-        self.from_ns + ahead_ns + self.began.elapsed().as_nanos() as u64
+        let elapsed_ns = self.began.elapsed().as_nanos() as u64;
+        NanoTimestamp::from_ns(self.from.as_ns() + ahead_ns + elapsed_ns)
     }
 }

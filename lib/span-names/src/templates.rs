@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_time::Timestamp;
+
 use crate::tokens::tokens;
 
 /// The bytes with which each token of a template counts towards the limits, since it takes memory
@@ -20,8 +22,8 @@ pub struct Template {
     /// One bit for each of the first 64 wildcards, from the lowest. If it is set, the wildcard also
     /// matches words. Otherwise it matches only ids, so `/issues/*` leaves `/issues/search` alone.
     pub word_wildcards: u64,
-    /// When the template was added, in milliseconds since 1970.
-    pub added_ms: i64,
+    /// When the template was added.
+    pub added: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,9 +78,9 @@ impl ServiceTemplates {
     }
 
     /// The templates that were added before a time, and that neither are in use nor an operator's.
-    pub fn unused(&self, before_ms: i64, is_in_use: impl Fn(&str) -> bool) -> Vec<String> {
+    pub fn unused(&self, before: Timestamp, is_in_use: impl Fn(&str) -> bool) -> Vec<String> {
         let is_unused = |(text, template): &(&String, &Template)| {
-            !template.is_by_operator() && template.added_ms < before_ms && !is_in_use(text)
+            !template.is_by_operator() && template.added < before && !is_in_use(text)
         };
         self.by_text.iter().filter(is_unused).map(|(text, _)| text.clone()).collect()
     }

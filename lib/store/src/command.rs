@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use tributary_proto::{EdgeId, ProducerId, ProducerMessage};
+use tributary_time::Timestamp;
 
 use crate::delete::DeleteCommand;
 use crate::expire_series::ExpireSeries;
@@ -22,9 +23,9 @@ pub enum ShardCommand {
     SuspendProducers { except: Vec<EdgeId> },
     /// Removes series for which a scan found no retained data.
     ExpireSeries(ExpireSeries),
-    /// Removes closed producers whose watermark is not above `until_ms`. From then on, a message
+    /// Removes closed producers whose watermark is not above `until`. From then on, a message
     /// with such a watermark from an unknown producer counts as one of an expired producer.
-    ExpireProducers { until_ms: i64 },
+    ExpireProducers { until: Timestamp },
     /// A write from the core that evaluates rules. The response is `Ack::ProducerClosed` once an
     /// evaluator with a higher `epoch` has written to the shard.
     FromEvaluator { epoch: u64, write: RuleWrite },
@@ -43,9 +44,9 @@ pub enum RuleWrite {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TimestampedCommand {
     pub(crate) command: ShardCommand,
-    /// When the command was received. It is `i64::MAX` if the sender had no clock, and then no
-    /// sample counts as too far in the future.
-    pub(crate) received_ms: i64,
+    /// When the command was received. It is `Timestamp::MAX` if the sender had no clock, and then
+    /// no sample counts as too far in the future.
+    pub(crate) received: Timestamp,
 }
 
 /// Sets the times before which a tenant's data has expired. Cutoffs only move forward, so the
@@ -58,7 +59,7 @@ pub struct SetRetention {
 
 impl From<ShardCommand> for TimestampedCommand {
     fn from(command: ShardCommand) -> Self {
-        TimestampedCommand { command, received_ms: i64::MAX }
+        TimestampedCommand { command, received: Timestamp::MAX }
     }
 }
 

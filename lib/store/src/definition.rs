@@ -44,8 +44,8 @@ pub(crate) struct Sighting {
 
 impl Sighting {
     pub(crate) fn extend(&mut self, other: TimeRange) {
-        self.lifetime.from_ms = self.lifetime.from_ms.min(other.from_ms);
-        self.lifetime.to_ms = self.lifetime.to_ms.max(other.to_ms);
+        self.lifetime.from = self.lifetime.from.min(other.from);
+        self.lifetime.to = self.lifetime.to.max(other.to);
     }
 }
 

@@ -6,7 +6,9 @@ use thiserror::Error;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{GroupId, Naming, SeriesId, Tenant};
 use tributary_proto::ProposeError;
+use tributary_time::Timestamp;
 
+use crate::family::read_time;
 use crate::matcher::Matcher;
 
 /// The id of a delete, chosen by the client. It makes the delete idempotent: a repeated request
@@ -30,12 +32,11 @@ impl DeleteId {
     }
 }
 
-/// A range of event time: `from_ms` is excluded and `to_ms` included, as windows are named by their
-/// end.
+/// A range of event time: `from` is excluded and `to` included, as windows are named by their end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeRange {
-    pub from_ms: i64,
-    pub to_ms: i64,
+    pub from: Timestamp,
+    pub to: Timestamp,
 }
 
 /// A request to delete data: see [`StoreHandle::delete`](crate::StoreHandle::delete).
@@ -68,8 +69,7 @@ impl DeleteRequest {
             }
         }
         self.naming.encode(&mut w);
-        w.signed(self.range.from_ms);
-        w.signed(self.range.to_ms);
+        self.range.encode(&mut w);
         // No tenant has `job` before format level 2.
         if self.naming.has_job {
             w.u8(1);
@@ -88,7 +88,7 @@ impl DeleteRequest {
         let series = matchers()?;
         let groups = has_groups.then_some(groups);
         let naming = Naming::decode(r)?;
-        let range = TimeRange { from_ms: r.signed()?, to_ms: r.signed()? };
+        let range = TimeRange::decode(r)?;
         let naming = Naming { has_job: !r.is_empty() && r.u8()? > 0, ..naming };
         Ok(DeleteRequest { id, tenant, groups, naming, series, range })
     }
@@ -130,27 +130,36 @@ fn list(errors: &[ProposeError]) -> String {
 }
 
 impl TimeRange {
-    pub const ALL: TimeRange = TimeRange { from_ms: i64::MIN, to_ms: i64::MAX };
+    pub const ALL: TimeRange = TimeRange { from: Timestamp::MIN, to: Timestamp::MAX };
 
     pub fn is_empty(self) -> bool {
-        self.from_ms >= self.to_ms
+        self.from >= self.to
     }
 
     /// The times that are in both ranges.
     #[must_use]
     pub fn intersection(self, other: TimeRange) -> TimeRange {
-        TimeRange { from_ms: self.from_ms.max(other.from_ms), to_ms: self.to_ms.min(other.to_ms) }
+        TimeRange { from: self.from.max(other.from), to: self.to.min(other.to) }
     }
 
     /// Returns the part of `ranges` that overlaps this range. `ranges` must ascend, and not overlap
     /// each other.
     pub(crate) fn overlapping(self, ranges: &[TimeRange]) -> &[TimeRange] {
-        let later = &ranges[ranges.partition_point(|range| range.to_ms <= self.from_ms)..];
-        &later[..later.partition_point(|range| range.from_ms < self.to_ms)]
+        let later = &ranges[ranges.partition_point(|range| range.to <= self.from)..];
+        &later[..later.partition_point(|range| range.from < self.to)]
     }
 
-    pub fn contains(self, time_ms: i64) -> bool {
-        self.from_ms < time_ms && time_ms <= self.to_ms
+    pub fn contains(self, time: Timestamp) -> bool {
+        self.from < time && time <= self.to
+    }
+
+    fn encode(self, w: &mut Writer) {
+        w.signed(self.from.as_ms());
+        w.signed(self.to.as_ms());
+    }
+
+    fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(TimeRange { from: read_time(r)?, to: read_time(r)? })
     }
 }
 
@@ -175,8 +184,7 @@ impl DeleteCommand {
     pub(crate) fn encode(&self, w: &mut Writer) {
         w.fixed(self.id.0.to_le_bytes());
         w.str(self.tenant.as_str());
-        w.signed(self.range.from_ms);
-        w.signed(self.range.to_ms);
+        self.range.encode(w);
         w.varint(self.groups.len() as u64);
         for id in &self.groups {
             w.fixed(id.0.to_le_bytes());
@@ -194,7 +202,7 @@ impl DeleteCommand {
     pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let id = DeleteId(u128::from_le_bytes(r.fixed()?));
         let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
-        let range = TimeRange { from_ms: r.signed()?, to_ms: r.signed()? };
+        let range = TimeRange::decode(r)?;
         let groups = ids(r)?.into_iter().map(GroupId).collect();
         let series = ids(r)?.into_iter().map(SeriesId).collect();
         let services =

@@ -51,7 +51,7 @@ pub use shard::{
     WindowVisitor,
 };
 pub use shard::{
-    DayBytes, DerivedLabels, LATE_BATCH_MS, ListedData, ListingRequest, NameFilter, TenantContent,
+    DayBytes, DerivedLabels, LATE_BATCH, ListedData, ListingRequest, NameFilter, TenantContent,
     TenantSize, TenantSizes, list,
 };
 pub use store::{Options, Store};

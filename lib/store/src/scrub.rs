@@ -18,6 +18,7 @@ use tracing::{info, warn};
 use tributary_disk::Disk;
 use tributary_model::codec::hex;
 use tributary_runtime::{Clock, Shutdown};
+use tributary_time::{Millis, Timestamp};
 
 use crate::shard::ScrubCursor;
 use crate::store_handle::StoreHandle;
@@ -31,8 +32,8 @@ pub struct Progress {
     pub shard: Option<u16>,
     /// Rows read in this round, since the process started.
     pub rows: u64,
-    /// When the last round ended, in milliseconds since 1970. 0: no round has ended yet.
-    pub ended_ms: i64,
+    /// When the last round ended. It is the epoch if no round has ended yet.
+    pub ended: Timestamp,
 }
 
 pub struct Scrubber {
@@ -70,7 +71,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(2);
 /// The content of the scrubber's file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ScrubCheckpoint {
-    ended_ms: i64,
+    ended: Timestamp,
     /// The position in the current round: shard and row.
     position: Option<(u16, ScrubCursor)>,
 }
@@ -100,22 +101,19 @@ impl Scrubber {
         // If the file cannot be read, start a new round at once.
         let text = self.disk.read(PATH).await.ok().flatten().unwrap_or_default();
         let mut checkpoint = ScrubCheckpoint::read(&text).unwrap_or_default();
-        self.progress.send_modify(|progress| progress.ended_ms = checkpoint.ended_ms);
+        self.progress.send_modify(|progress| progress.ended = checkpoint.ended);
         loop {
             let mut is_requested = false;
-            while checkpoint.position.is_none()
-                && !is_requested
-                && !self.is_due(checkpoint.ended_ms)
-            {
+            while checkpoint.position.is_none() && !is_requested && !self.is_due(checkpoint.ended) {
                 is_requested = timeout(CHECK_EVERY, self.requested.notified()).await.is_ok();
             }
             self.round(&mut checkpoint, is_requested).await;
         }
     }
 
-    fn is_due(&self, ended_ms: i64) -> bool {
-        let every = i64::try_from(self.every.as_millis()).unwrap_or(i64::MAX);
-        every > 0 && self.clock.now_ms() >= ended_ms.saturating_add(every)
+    fn is_due(&self, ended: Timestamp) -> bool {
+        let every = Millis::from_duration(self.every);
+        every > Millis::ZERO && self.clock.now() >= ended.saturating_add(every)
     }
 
     async fn round(&mut self, checkpoint: &mut ScrubCheckpoint, mut is_requested: bool) {
@@ -160,16 +158,16 @@ impl Scrubber {
                 is_requested = timeout(pause, self.requested.notified()).await.is_ok();
             }
         }
-        *checkpoint = ScrubCheckpoint { ended_ms: self.clock.now_ms(), position: None };
+        *checkpoint = ScrubCheckpoint { ended: self.clock.now(), position: None };
         self.save(checkpoint).await;
         if skipped == 0 {
-            let ended_seconds = u64::try_from(checkpoint.ended_ms / 1000).unwrap_or(0);
+            let ended_seconds = u64::try_from(checkpoint.ended.as_secs()).unwrap_or(0);
             self.store.metrics().scrubbed_seconds.set(ended_seconds);
         }
         self.progress.send_modify(|progress| {
             progress.rounds += 1;
             progress.shard = None;
-            progress.ended_ms = checkpoint.ended_ms;
+            progress.ended = checkpoint.ended;
         });
         let rows = self.progress.borrow().rows;
         info!(rows, shards_skipped = skipped, "scrubbed all rows");
@@ -206,7 +204,7 @@ impl ScrubHandle {
 
 impl ScrubCheckpoint {
     fn text(&self) -> String {
-        let mut text = format!("{}\n", self.ended_ms);
+        let mut text = format!("{}\n", self.ended.as_ms());
         if let Some((shard, ScrubCursor { family, from })) = &self.position {
             text += &format!("{shard} {family} {}\n", hex(from));
         }
@@ -215,9 +213,9 @@ impl ScrubCheckpoint {
 
     fn read(text: &[u8]) -> Option<Self> {
         let mut lines = str::from_utf8(text).ok()?.lines();
-        let ended_ms = lines.next()?.parse().ok()?;
+        let ended = Timestamp::from_ms(lines.next()?.parse().ok()?);
         let Some(line) = lines.next() else {
-            return Some(ScrubCheckpoint { ended_ms, position: None });
+            return Some(ScrubCheckpoint { ended, position: None });
         };
         let mut words = line.split(' ');
         let shard = words.next()?.parse().ok()?;
@@ -228,7 +226,7 @@ impl ScrubCheckpoint {
             .chunks(2)
             .map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok())
             .collect::<Option<_>>()?;
-        Some(ScrubCheckpoint { ended_ms, position: Some((shard, ScrubCursor { family, from })) })
+        Some(ScrubCheckpoint { ended, position: Some((shard, ScrubCursor { family, from })) })
     }
 }
 
@@ -240,7 +238,7 @@ mod tests {
     fn a_checkpoint_is_read_back() {
         let cursor = ScrubCursor { family: 3, from: vec![0, 255] };
         for position in [None, Some((7, cursor)), Some((0, ScrubCursor::default()))] {
-            let checkpoint = ScrubCheckpoint { ended_ms: 5, position };
+            let checkpoint = ScrubCheckpoint { ended: Timestamp::from_ms(5), position };
             assert_eq!(ScrubCheckpoint::read(checkpoint.text().as_bytes()), Some(checkpoint));
         }
         assert_eq!(ScrubCheckpoint::read(b"5\n1 x"), None);

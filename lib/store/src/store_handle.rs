@@ -7,6 +7,7 @@ use futures::future::join_all;
 use tributary_model::Tenant;
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_runtime::{Clock, Histogram, Metric, NamedBudget};
+use tributary_time::Timestamp;
 use tributary_wal::streams::{StreamReader, Usage};
 
 use crate::command::{ShardCommand, TimestampedCommand};
@@ -85,8 +86,8 @@ impl StoreHandle {
     }
 
     fn timestamped(&self, command: ShardCommand) -> TimestampedCommand {
-        let received_ms = self.clock.as_ref().map_or(i64::MAX, |clock| clock.now_ms());
-        TimestampedCommand { command, received_ms }
+        let received = self.clock.as_ref().map_or(Timestamp::MAX, |clock| clock.now());
+        TimestampedCommand { command, received }
     }
 
     /// Deletes the matching data in a range of event time: windows of groups, and samples of
@@ -279,7 +280,7 @@ async fn expire_series_in_shard(shard: &ShardHandle, tenant: &Tenant) -> Result<
     if !view.has_expired_months(tenant) {
         return Ok(());
     }
-    let until_ms = view.cutoffs(tenant).month_ms();
+    let until = view.cutoffs(tenant).first_month();
     drop(view);
     let mut is_complete = true;
     let mut from = Some(0);
@@ -299,6 +300,6 @@ async fn expire_series_in_shard(shard: &ShardHandle, tenant: &Tenant) -> Result<
         return Ok(());
     }
     let completion =
-        ExpireSeries { tenant: tenant.clone(), groups: Vec::new(), until_ms, after: None };
+        ExpireSeries { tenant: tenant.clone(), groups: Vec::new(), until, after: None };
     shard.propose(ShardCommand::from(completion).into()).await.map(drop)
 }

@@ -5,6 +5,7 @@ use std::time::UNIX_EPOCH;
 
 use tokio::net::{TcpListener, TcpStream};
 use tributary_tcp::{TlsAcceptor, TlsPolicy};
+use tributary_time::{Millis, Timestamp};
 use tributary_tls::pki::{CORE_DNS_NAME, CertificateAuthority, NodeKey, TrustedCas};
 use tributary_tls::{Alpn, ServerCertificates, connect};
 
@@ -25,7 +26,7 @@ async fn handshake_as(
 ) -> Result<(), String> {
     let name = name.parse().expect("valid");
     let key = NodeKey::generate();
-    let own = issuer.server_certificate(&name, &key.public(), &[], now_ms()).expect("issues");
+    let own = issuer.server_certificate(&name, &key.public(), &[], now()).expect("issues");
     let certificates = Arc::new(ServerCertificates::default());
     certificates
         .set_cluster_certificate(&(own + &trusted.certificate), &key.pem())
@@ -39,13 +40,13 @@ async fn handshake_as(
     connected.map(drop).map_err(|error| error.to_string())
 }
 
-fn now_ms() -> i64 {
-    UNIX_EPOCH.elapsed().expect("the clock is set").as_millis() as i64
+fn now() -> Timestamp {
+    Timestamp::EPOCH + Millis::from_duration(UNIX_EPOCH.elapsed().expect("the clock is set"))
 }
 
 #[tokio::test]
 async fn neither_an_edge_nor_a_stranger_who_shows_the_ca_passes_for_a_core() {
-    let [ours, theirs] = [(); 2].map(|()| CertificateAuthority::create(now_ms()).expect("creates"));
+    let [ours, theirs] = [(); 2].map(|()| CertificateAuthority::create(now()).expect("creates"));
     handshake(&ours, &ours, "core/a").await.expect("is a core");
     assert!(handshake(&theirs, &ours, "core/a").await.unwrap_err().contains("another cluster"));
     assert!(handshake(&ours, &ours, "edge/a").await.unwrap_err().contains("not that of a core"));
@@ -53,7 +54,7 @@ async fn neither_an_edge_nor_a_stranger_who_shows_the_ca_passes_for_a_core() {
 
 #[tokio::test]
 async fn an_edge_does_not_pass_for_a_core_at_the_end_of_a_tunnel() {
-    let ours = CertificateAuthority::create(now_ms()).expect("creates");
+    let ours = CertificateAuthority::create(now()).expect("creates");
     for host in ["localhost", "127.0.0.1"] {
         handshake_as(host, &ours, &ours, "core/a").await.expect("is valid for loopback");
         assert!(handshake_as(host, &ours, &ours, "edge/a").await.is_err(), "{host}");

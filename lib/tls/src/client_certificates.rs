@@ -10,6 +10,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use tributary_access::{Principal, Role, Scope};
 use tributary_model::Tenant;
+use tributary_time::Timestamp;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -53,10 +54,11 @@ impl ClientCertificates {
         }
         let tenants: BTreeSet<_> =
             names.iter().filter_map(|name| self.tenants.get(*name)).cloned().collect();
+        let not_after_s = certificate.validity().not_after.timestamp();
         Some(Principal {
             name: format!("certificate:{names:?}"),
             roles: vec![Role::Tenants { tenants, scopes: [Scope::Write].into() }],
-            expires_ms: certificate.validity().not_after.timestamp().saturating_mul(1000),
+            expires: Timestamp::from_ms(not_after_s.saturating_mul(1000)),
         })
     }
 }

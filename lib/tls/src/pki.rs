@@ -22,6 +22,7 @@ use thiserror::Error;
 use time::OffsetDateTime;
 use tributary_access::{Fingerprint, new_secret};
 use tributary_proto::node::KeyProof;
+use tributary_time::Timestamp;
 
 /// The DNS name that only the certificates of cores have. Nodes and `tributary ctl` check it
 /// instead of a host name.
@@ -147,17 +148,17 @@ impl PeerName {
 
 impl CertificateAuthority {
     /// Makes the CA of a new cluster.
-    pub fn create(now_ms: i64) -> Result<Self, PkiError> {
+    pub fn create(now: Timestamp) -> Result<Self, PkiError> {
         let key = NodeKey::generate();
-        let certificate = ca_parameters(&key, now_ms).self_signed(&key.0)?.pem();
+        let certificate = ca_parameters(&key, now).self_signed(&key.0)?.pem();
         Ok(CertificateAuthority { certificate, key: key.pem(), cross_certificate: String::new() })
     }
 
     /// Makes the CA that replaces this one.
-    pub fn successor(&self, now_ms: i64) -> Result<Self, PkiError> {
-        let mut new = Self::create(now_ms)?;
+    pub fn successor(&self, now: Timestamp) -> Result<Self, PkiError> {
+        let mut new = Self::create(now)?;
         let key = NodeKey::from_pem(&new.key)?;
-        let mut params = ca_parameters(&key, now_ms);
+        let mut params = ca_parameters(&key, now);
         params.use_authority_key_identifier_extension = true;
         new.cross_certificate = params.signed_by(&key.0, &self.issuer()?)?.pem();
         new.certificate += &self.without_previous().certificate;
@@ -180,10 +181,10 @@ impl CertificateAuthority {
         &self,
         name: &PeerName,
         key: &PublicKey,
-        now_ms: i64,
+        now: Timestamp,
         lifetime: Duration,
     ) -> Result<String, PkiError> {
-        let mut params = parameters(name.to_string(), now_ms, lifetime);
+        let mut params = parameters(name.to_string(), now, lifetime);
         params.subject_alt_names.push(SanType::URI(name.uri().try_into()?));
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
         if name.is_core() {
@@ -201,7 +202,7 @@ impl CertificateAuthority {
         name: &PeerName,
         key: &PublicKey,
         hosts: &[String],
-        now_ms: i64,
+        now: Timestamp,
     ) -> Result<String, PkiError> {
         for host in hosts {
             check_host(host)?;
@@ -211,7 +212,7 @@ impl CertificateAuthority {
         if name.is_core() {
             names.extend(LOOPBACK_HOSTS.into_iter().chain([CORE_DNS_NAME]).map(str::to_owned));
         }
-        let mut params = parameters(name.to_string(), now_ms, SERVER_LIFETIME);
+        let mut params = parameters(name.to_string(), now, SERVER_LIFETIME);
         params.subject_alt_names = CertificateParams::new(names)?.subject_alt_names;
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         self.sign(params, key)
@@ -278,18 +279,18 @@ tributary_access::stored_field!(TrustedCas as String, |cas| cas.to_string(), |te
     TrustedCas::parse(&text)
 });
 
-fn ca_parameters(key: &NodeKey, now_ms: i64) -> CertificateParams {
+fn ca_parameters(key: &NodeKey, now: Timestamp) -> CertificateParams {
     // CAs have distinct names, so that a certificate of another one is recognised as such.
     let name = format!("Tributary CA {:.16}", key.public().fingerprint().to_string());
-    let mut params = parameters(name, now_ms, CA_LIFETIME);
+    let mut params = parameters(name, now, CA_LIFETIME);
     // The one CA below it is its successor.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params
 }
 
-fn parameters(common_name: String, now_ms: i64, lifetime: Duration) -> CertificateParams {
-    let now = OffsetDateTime::UNIX_EPOCH + time::Duration::milliseconds(now_ms);
+fn parameters(common_name: String, now: Timestamp, lifetime: Duration) -> CertificateParams {
+    let now = OffsetDateTime::UNIX_EPOCH + time::Duration::milliseconds(now.as_ms());
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::is_mostly_references;
 use tributary_proto::{DeltaBatch, Digest, ProducerId, ProducerMessage, Seq, ShardId};
+use tributary_time::Timestamp;
 
 use crate::MAX_RECORD_BYTES;
 
@@ -25,7 +26,7 @@ const CLOSE: u8 = 10;
 const GAP: u8 = 13;
 
 /// The time of receipt that stands for "none" in a message: the latest possible time.
-const NO_TIME: i64 = i64::MAX;
+const NO_TIME: Timestamp = Timestamp::MAX;
 
 /// Encodes a message that no core has received yet.
 pub fn encode_message(message: &ProducerMessage) -> Bytes {
@@ -38,7 +39,7 @@ pub fn decode_message(record: &Bytes) -> Result<ProducerMessage, DecodeError> {
 }
 
 /// Encodes a message with the time at which a core received it. Only batches store that time.
-pub fn encode_received(message: &ProducerMessage, received_ms: i64) -> Bytes {
+pub fn encode_received(message: &ProducerMessage, received: Timestamp) -> Bytes {
     let mut w = Writer::new();
     w.u8(RECORD_V1);
     match message {
@@ -54,7 +55,7 @@ pub fn encode_received(message: &ProducerMessage, received_ms: i64) -> Bytes {
             w.varint(batch.seq.0);
             w.varint(batch.shard.0);
             w.signed(batch.watermark_ms);
-            w.signed(received_ms);
+            w.signed(received.as_ms());
             w.fixed(batch.digest.0.to_le_bytes());
             compress(&batch.payload, &mut w);
         }
@@ -79,7 +80,7 @@ pub fn encode_received(message: &ProducerMessage, received_ms: i64) -> Bytes {
 }
 
 /// Decodes a message, and for a batch the time at which a core received it.
-pub fn decode_received(record: &Bytes) -> Result<(ProducerMessage, i64), DecodeError> {
+pub fn decode_received(record: &Bytes) -> Result<(ProducerMessage, Timestamp), DecodeError> {
     let mut r = Reader::new(record);
     match r.u8()? {
         RECORD_V1 => {}
@@ -98,11 +99,11 @@ pub fn decode_received(record: &Bytes) -> Result<(ProducerMessage, i64), DecodeE
             let seq = Seq(r.varint()?);
             let shard = ShardId(u16::try_from(r.varint()?).map_err(|_| DecodeError::Bad("shard"))?);
             let watermark_ms = r.signed()?;
-            let received_ms = r.signed()?;
+            let received = Timestamp::from_ms(r.signed()?);
             let digest = Digest(u128::from_le_bytes(r.fixed()?));
             let payload = decompress(record, &mut r)?;
             let batch = DeltaBatch { producer, shard, seq, digest, watermark_ms, payload };
-            return Ok((ProducerMessage::Batch(batch), received_ms));
+            return Ok((ProducerMessage::Batch(batch), received));
         }
         EXEMPLARS => {
             let payload = record.slice(record.len() - r.left()..);

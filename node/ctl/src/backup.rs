@@ -9,6 +9,7 @@ use tributary_admin_proto::{
     VerifyBackupRequest,
 };
 use tributary_model::rfc3339;
+use tributary_time::Timestamp;
 
 use crate::client::{AdminArgs, Output, print_json};
 use crate::progress::follow;
@@ -50,7 +51,9 @@ async fn list(admin: AdminArgs) -> Result<()> {
     let status = admin.status().await?;
     let bytes = listed.bytes;
     let objects = listed.objects;
-    let times = |period: &RestorablePeriod| [period.from_ms, period.to_ms].map(rfc3339::format);
+    let times = |period: &RestorablePeriod| {
+        [period.from_ms, period.to_ms].map(Timestamp::from_ms).map(rfc3339::format)
+    };
     if admin.output == Output::Json {
         let periods: Vec<_> = listed
             .periods

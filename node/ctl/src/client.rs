@@ -232,14 +232,14 @@ impl AdminArgs {
 
     async fn session(&self) -> Result<Option<String>> {
         let Some((file, saved)) = SessionFile::find(self.first_address())? else { return Ok(None) };
-        if saved.refresh_at_ms <= SystemClock.now_ms() {
+        if saved.refresh_at <= SystemClock.now() {
             let request = SessionRequest { session: saved.session.clone() };
             match self.call_login(async |core| core.refresh(request).await).await {
                 Ok(new) => return file.save(&new).map(|()| Some(new.session)),
                 Err(error) => eprintln!("Warning: the session cannot be refreshed: {error:#}"),
             }
         }
-        Ok((saved.expires_ms > SystemClock.now_ms()).then_some(saved.session))
+        Ok((saved.expires > SystemClock.now()).then_some(saved.session))
     }
 
     /// The path of a file in the data folder, if it exists, or if this user may not check whether

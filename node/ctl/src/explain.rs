@@ -6,9 +6,10 @@ use clap::Args;
 use serde_json::Value;
 use tributary_admin_proto::ExplainRequest;
 use tributary_model::{escape_controls, rfc3339};
+use tributary_time::Timestamp;
 
 use crate::client::{Output, print_json};
-use crate::rules::{TenantArgs, time_ms};
+use crate::rules::{TenantArgs, parse_time};
 
 #[derive(Args)]
 pub struct ExplainArgs {
@@ -17,11 +18,11 @@ pub struct ExplainArgs {
     service: Option<String>,
     /// Start of the range: a duration before now, such as 6h, or a time such as
     /// 2026-01-02T15:04:05Z [default: an hour before the end]
-    #[arg(long, value_name = "TIME", value_parser = time_ms)]
-    from: Option<i64>,
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    from: Option<Timestamp>,
     /// End of the range [default: now]
-    #[arg(long, value_name = "TIME", value_parser = time_ms)]
-    to: Option<i64>,
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    to: Option<Timestamp>,
     /// Only the spans with these labels, such as '{region="eu-1"}'
     #[arg(long = "match", value_name = "LABELS")]
     labels: Option<String>,
@@ -35,7 +36,7 @@ pub struct ExplainArgs {
 pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let ExplainArgs { service, from, to, labels, offset, tenant_args } = args;
     let TenantArgs { tenant, admin } = &tenant_args;
-    let [start, end] = [from, to].map(|time_ms| time_ms.map(rfc3339::format));
+    let [start, end] = [from, to].map(|time| time.map(rfc3339::format));
     let given = [
         ("service", service.clone()),
         ("start", start),
@@ -53,7 +54,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let service = service.as_deref().unwrap_or("any service");
     let named = incidents.iter().find(|incident| incident["id"] == service);
     let service = named.and_then(|incident| incident["service"].as_str()).unwrap_or(service);
-    let time = |time_ms: &Value| time_ms.as_i64().map(rfc3339::format);
+    let time = |time_ms: &Value| time_ms.as_i64().map(Timestamp::from_ms).map(rfc3339::format);
     let text = |entry: &Value| escape_controls(entry["text"].as_str().unwrap_or_default());
     if let Some(offset) = offset
         && answer["offset"].is_null()

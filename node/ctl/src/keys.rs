@@ -96,7 +96,7 @@ async fn create(args: CreateArgs) -> Result<()> {
         scopes,
         is_operator: operator,
         is_read_only: read_only,
-        expires_ms: ttl.map(after),
+        expires_ms: ttl.map(|ttl| after(ttl).as_ms()),
         ..KeyInfo::default()
     };
     let request =

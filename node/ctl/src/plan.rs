@@ -7,9 +7,10 @@ use serde_json::Value;
 use tributary_admin_proto::PlanQueryRequest;
 use tributary_model::{escape_controls, rfc3339};
 use tributary_runtime::{Clock, SystemClock};
+use tributary_time::Timestamp;
 
 use crate::client::{Output, print_json};
-use crate::rules::{TenantArgs, time_ms};
+use crate::rules::{TenantArgs, parse_time};
 use crate::table::size;
 
 /// The kinds of values that a read may have decoded: the field in its `counts`, and the name that
@@ -29,11 +30,11 @@ pub struct PlanArgs {
     query: String,
     /// Runs a range query from this time on: a duration before now, such as 6h, or a time such as
     /// 2026-01-02T15:04:05Z [default: an instant query]
-    #[arg(long, value_name = "TIME", value_parser = time_ms)]
-    from: Option<i64>,
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    from: Option<Timestamp>,
     /// The end of the range, or the time of an instant query [default: now]
-    #[arg(long, value_name = "TIME", value_parser = time_ms)]
-    to: Option<i64>,
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    to: Option<Timestamp>,
     /// The time between two points of a range query
     #[arg(long, value_name = "DURATION", default_value = "1m", requires = "from")]
     step: String,
@@ -42,7 +43,7 @@ pub struct PlanArgs {
 }
 
 pub(crate) async fn run(PlanArgs { query, from, to, step, tenant_args }: PlanArgs) -> Result<()> {
-    let end = rfc3339::format(to.unwrap_or_else(|| SystemClock.now_ms()));
+    let end = rfc3339::format(to.unwrap_or_else(|| SystemClock.now()));
     let mut parameters = vec![("query", query)];
     match from {
         Some(from) => {

@@ -14,6 +14,7 @@ use tributary_admin_proto::{
 use tributary_model::rfc3339;
 use tributary_rules::{format_duration, parse_duration};
 use tributary_runtime::{Clock, SystemClock};
+use tributary_time::{Millis, Timestamp};
 
 use crate::client::{AdminArgs, Denied, Output, print_json};
 use crate::rule_checks::{check, test};
@@ -84,11 +85,11 @@ pub enum RuleCommand {
 pub struct BackfillArgs {
     /// Start of the range: a duration before now, such as 30d, or a time such as
     /// 2026-01-02T15:04:05Z
-    #[arg(long, value_name = "TIME", value_parser = time_ms)]
-    from: i64,
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    from: Timestamp,
     /// End of the range [default: now]
-    #[arg(long, value_name = "TIME", value_parser = time_ms)]
-    to: Option<i64>,
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    to: Option<Timestamp>,
     /// Only the rules of this file
     #[arg(long)]
     file: Option<String>,
@@ -187,8 +188,8 @@ async fn backfill(
         file,
         group,
         rule,
-        from_ms: from,
-        to_ms: to.unwrap_or(i64::MAX),
+        from_ms: from.as_ms(),
+        to_ms: to.unwrap_or(Timestamp::MAX).as_ms(),
     };
     let mut status =
         tenant_args.admin.call(async |core| core.start_backfill(request).await).await?;
@@ -239,7 +240,7 @@ fn print_list(ListRulesResponse { groups, backfills, unreadable }: &ListRulesRes
             file,
             name,
             rules.to_string(),
-            format_duration(interval_ms),
+            format_duration(Millis::from_ms(interval_ms)),
             age(evaluated_ms),
             took,
             firing.to_string(),
@@ -256,21 +257,19 @@ fn print_list(ListRulesResponse { groups, backfills, unreadable }: &ListRulesRes
             println!("Error in the rule group {} of {}: {error}", group.name, group.file);
         }
         for RuleGap { from_ms, to_ms, reason } in &group.gaps {
-            gaps.entry((*from_ms, *to_ms, reason)).or_default().push(&group.name);
+            let [from, to] = [*from_ms, *to_ms].map(Timestamp::from_ms);
+            gaps.entry((from, to, reason)).or_default().push(&group.name);
         }
     }
-    for ((from_ms, to_ms, reason), groups) in &gaps {
-        let [from, to] = [*from_ms, *to_ms].map(rfc3339::format);
+    for ((from, to, reason), groups) in &gaps {
+        let [from, to] = [*from, *to].map(rfc3339::format);
         println!(
             "From {from} to {to}, recorded values are incomplete, because {reason}. Rule groups: {}.",
             groups.join(", ")
         );
     }
-    if let Some((from_ms, ..)) = gaps.keys().next() {
-        println!(
-            "'tributary ctl rule backfill --from {}' replaces them.",
-            rfc3339::format(*from_ms)
-        );
+    if let Some((from, ..)) = gaps.keys().next() {
+        println!("'tributary ctl rule backfill --from {}' replaces them.", rfc3339::format(*from));
     }
     for backfill in backfills {
         if !backfill.is_finished || !backfill.errors.is_empty() {
@@ -292,6 +291,7 @@ fn print_backfill(status: &BackfillStatus) {
     let [from, to] = request
         .as_ref()
         .map_or([0, 0], |request| [request.from_ms, request.to_ms])
+        .map(Timestamp::from_ms)
         .map(rfc3339::format);
     let progress =
         if *is_finished { "has finished".into() } else { format!("is {} % done", permille / 10) };
@@ -338,12 +338,12 @@ fn backfill_to_json(status: &BackfillStatus) -> Value {
     })
 }
 
-pub(crate) fn time_ms(text: &str) -> Result<i64, String> {
-    if let Some(time_ms) = rfc3339::parse(text) {
-        return Ok(time_ms);
+pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
+    if let Some(time) = rfc3339::parse(text) {
+        return Ok(time);
     }
     match parse_duration(text) {
-        Ok(before_ms) => Ok(SystemClock.now_ms() - before_ms),
+        Ok(before) => Ok(SystemClock.now() - before),
         Err(_) => Err("give a duration such as 30d, or a time such as 2026-01-02T15:04:05Z".into()),
     }
 }

@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use tributary_admin_proto::UserSession;
 use tributary_runtime::{Clock, SystemClock};
+use tributary_time::{Millis, Timestamp};
 
 /// The open file with a user's session. It is locked while it is open, since many providers accept
 /// each refresh token only once.
@@ -19,8 +20,10 @@ pub(crate) struct SessionFile {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct SavedSession {
     pub(crate) session: String,
-    pub(crate) refresh_at_ms: i64,
-    pub(crate) expires_ms: i64,
+    #[serde(rename = "refresh_at_ms")]
+    pub(crate) refresh_at: Timestamp,
+    #[serde(rename = "expires_ms")]
+    pub(crate) expires: Timestamp,
 }
 
 impl SessionFile {
@@ -47,12 +50,13 @@ impl SessionFile {
     }
 
     pub(crate) fn save(&self, new: &UserSession) -> Result<()> {
-        let expires_ms = SystemClock.now_ms() + new.valid_ms;
-        let refresh_at_ms = expires_ms - new.valid_ms / 2;
+        let valid = Millis::from_ms(new.valid_ms);
+        let expires = SystemClock.now() + valid;
+        let refresh_at = expires - valid / 2;
         let text = serde_json::to_vec(&SavedSession {
             session: new.session.clone(),
-            refresh_at_ms,
-            expires_ms,
+            refresh_at,
+            expires,
         })?;
         let written = self.file.set_len(0).and_then(|()| self.file.write_all_at(&text, 0));
         written.with_context(|| format!("cannot write {}", self.path.display()))

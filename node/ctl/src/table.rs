@@ -2,24 +2,27 @@
 
 use tributary_model::{Duration, escape_controls};
 use tributary_runtime::{Clock, SystemClock};
+use tributary_time::{Millis, Timestamp};
 
+/// Says how long ago a time in a core's response was.
 pub(crate) fn age(at_ms: Option<i64>) -> String {
-    at_ms.map_or("never".into(), |at_ms| {
-        format!("{} ago", time((SystemClock.now_ms() - at_ms).max(0) as u64 / 1000))
+    at_ms.map(Timestamp::from_ms).map_or("never".into(), |at| {
+        format!("{} ago", time((SystemClock.now() - at).to_duration().as_secs()))
     })
 }
 
+/// Says when a time in a core's response is reached.
 pub(crate) fn expiry(at_ms: Option<i64>) -> String {
-    match at_ms.map(|at_ms| at_ms - SystemClock.now_ms()) {
+    match at_ms.map(Timestamp::from_ms).map(|at| at - SystemClock.now()) {
         None => "never".into(),
-        Some(..=0) => format!("expired {}", age(at_ms)),
-        Some(left_ms) => format!("in {}", time(left_ms as u64 / 1000)),
+        Some(left) if left <= Millis::ZERO => format!("expired {}", age(at_ms)),
+        Some(left) => format!("in {}", time(left.to_duration().as_secs())),
     }
 }
 
 /// Returns the time that lies `ttl` from now.
-pub(crate) fn after(ttl: Duration) -> i64 {
-    SystemClock.now_ms() + ttl.as_ms() as i64
+pub(crate) fn after(ttl: Duration) -> Timestamp {
+    SystemClock.now() + ttl.to_millis()
 }
 
 pub(crate) fn time(seconds: u64) -> String {

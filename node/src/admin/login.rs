@@ -51,8 +51,8 @@ impl LoginService {
     }
 }
 
-fn user_session(SignedIn { session, name, valid_ms }: SignedIn) -> UserSession {
-    UserSession { session, name, valid_ms }
+fn user_session(SignedIn { session, name, valid }: SignedIn) -> UserSession {
+    UserSession { session, name, valid_ms: valid.as_ms() }
 }
 
 fn status(error: SignInError) -> Status {

@@ -6,6 +6,7 @@ use tributary_admin_proto::{
 };
 use tributary_model::Tenant;
 use tributary_rules::{Backfill, Gap, GroupStatus, RuleFilter, Rules};
+use tributary_time::Timestamp;
 
 use super::status::status;
 
@@ -27,7 +28,8 @@ pub(super) async fn start_backfill(
     request: BackfillRequest,
 ) -> Result<BackfillStatus, Status> {
     let BackfillRequest { file, group, rule, from_ms, to_ms, .. } = request;
-    let backfill = rules.backfill(tenant, RuleFilter { file, group, rule }, from_ms, to_ms).await;
+    let [from, to] = [from_ms, to_ms].map(Timestamp::from_ms);
+    let backfill = rules.backfill(tenant, RuleFilter { file, group, rule }, from, to).await;
     Ok(backfill_status(rules, tenant, backfill.map_err(status)?))
 }
 
@@ -43,9 +45,9 @@ fn group_status(GroupStatus { scheduled, state }: GroupStatus) -> RuleGroupStatu
     RuleGroupStatus {
         file: scheduled.file.clone(),
         name: group.name.clone(),
-        interval_ms: group.interval_ms,
+        interval_ms: group.interval.as_ms(),
         rules: group.rules.len() as u32,
-        evaluated_ms: state.evaluated_ms,
+        evaluated_ms: state.evaluated_at.map(Timestamp::as_ms),
         seconds: state.seconds,
         firing: alerts("firing"),
         pending: alerts("pending"),
@@ -56,7 +58,11 @@ fn group_status(GroupStatus { scheduled, state }: GroupStatus) -> RuleGroupStatu
             .gaps
             .iter()
             .cloned()
-            .map(|Gap { from_ms, to_ms, reason }| RuleGap { from_ms, to_ms, reason })
+            .map(|Gap { from, to, reason }| RuleGap {
+                from_ms: from.as_ms(),
+                to_ms: to.as_ms(),
+                reason,
+            })
             .collect(),
     }
 }
@@ -65,14 +71,15 @@ fn backfill_status(rules: &Rules, tenant: &Tenant, backfill: Backfill) -> Backfi
     let late_edges = rules.late_edges_of(&backfill);
     let Backfill {
         filter: RuleFilter { file, group, rule },
-        from_ms,
-        to_ms,
-        ordered_ms,
+        from,
+        to,
+        ordered_at,
         permille,
         is_finished,
         errors,
         ..
     } = backfill;
+    let [from_ms, to_ms, ordered_ms] = [from, to, ordered_at].map(Timestamp::as_ms);
     let request =
         Some(BackfillRequest { tenant: tenant.to_string(), file, group, rule, from_ms, to_ms });
     BackfillStatus { request, ordered_ms, permille, is_finished, errors, late_edges }

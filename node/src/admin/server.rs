@@ -106,7 +106,7 @@ impl Admin for AdminService {
 
     async fn confirm_clock(&self, _: Request<ConfirmClockRequest>) -> Answer<ConfirmClockResponse> {
         let confirmed = self.core.control.settings.confirm_clock().await;
-        answer(confirmed.map(|now_ms| ConfirmClockResponse { now_ms }))
+        answer(confirmed.map(|now| ConfirmClockResponse { now_ms: now.as_ms() }))
     }
 
     async fn rebuild_shards(
@@ -419,7 +419,7 @@ fn list_backups_answer(listing: BackupListing) -> ListBackupsResponse {
     let BackupListing { periods, bytes, objects } = listing;
     let periods = periods
         .iter()
-        .map(|period| RestorablePeriod { from_ms: period.from_ms, to_ms: period.to_ms });
+        .map(|period| RestorablePeriod { from_ms: period.from.as_ms(), to_ms: period.to.as_ms() });
     ListBackupsResponse { periods: periods.collect(), bytes, objects }
 }
 

@@ -97,7 +97,7 @@ impl CoreProcess {
                 let metrics = edge.metrics().clone();
                 let clock = process.clock();
                 process.registry().add(&[("edge", name)], move || {
-                    metrics.observe_time(clock.now_ms());
+                    metrics.observe_time(clock.now());
                     metrics.collect()
                 });
                 process.watch_edge(&component, edge.metrics().clone());

@@ -222,7 +222,7 @@ fn observe(process: &mut Process, core: &CoreHandle) {
             cluster.store().collect(),
             cluster.collect_replication(),
             backups.collect(),
-            rule_metrics.collect(clock.now_ms()),
+            rule_metrics.collect(clock.now()),
             alertmanagers.collect(),
         ]
         .concat()

@@ -32,8 +32,8 @@ pub(super) fn start(process: &mut Process, cluster: &Cluster) -> Result<Option<A
         groups_claim: oidc.groups_claim,
         groups: oidc.groups.into_iter().map(|(name, group)| (name, group.roles())).collect(),
         audiences: oidc.audiences,
-        max_age_ms: oidc.max_age.as_ms() as i64,
-        session_lifetime_ms: oidc.session_lifetime.as_ms() as i64,
+        max_age: oidc.max_age.to_millis(),
+        session_lifetime: oidc.session_lifetime.to_millis(),
     };
     let sign_in =
         Arc::new(SignIn::new(options, cluster.clone(), identity.clone()).context("oidc")?);

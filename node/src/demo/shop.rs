@@ -6,11 +6,12 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use tributary_time::{NanoTimestamp, Timestamp};
 
 pub(super) struct Shop {
     random: StdRng,
     /// The time from which `payment` runs its new version.
-    pub(super) incident_ns: u64,
+    pub(super) incident: Timestamp,
 }
 
 struct Operation {
@@ -97,11 +98,11 @@ const ERROR: i32 = 2;
 
 impl Shop {
     pub(super) fn new(seed: u64) -> Self {
-        Shop { random: StdRng::seed_from_u64(seed), incident_ns: u64::MAX }
+        Shop { random: StdRng::seed_from_u64(seed), incident: Timestamp::MAX }
     }
 
-    /// The spans of a visit that ends at `end_ns`.
-    pub(super) fn visit(&mut self, end_ns: u64) -> Vec<ResourceSpans> {
+    /// The spans of a visit that ends at `end`.
+    pub(super) fn visit(&mut self, end: Timestamp) -> Vec<ResourceSpans> {
         let total: u32 = ENTRIES.iter().map(|(_, weight)| weight).sum();
         let mut drawn = self.random.gen_range(0..total);
         let entry = ENTRIES.iter().find(|(_, weight)| {
@@ -112,7 +113,7 @@ impl Shop {
         let trace: [u8; 16] = self.random.r#gen();
         let mut spans = Vec::new();
         let (operation, _) = entry.expect("the drawn number is below the sum of the weights");
-        self.call(*operation, &trace, &[], end_ns, &mut spans);
+        self.call(*operation, &trace, &[], NanoTimestamp::from(end).as_ns(), &mut spans);
         spans
     }
 
@@ -127,7 +128,8 @@ impl Shop {
     ) -> CallOutcome {
         let operation = &OPERATIONS[operation];
         let id: [u8; 8] = self.random.r#gen();
-        let is_new = operation.service == "payment" && end_ns >= self.incident_ns;
+        let is_new = operation.service == "payment"
+            && NanoTimestamp::from_ns(end_ns) >= self.incident.into();
         let (median_ms, error_ratio) = if is_new && operation.name == BROKEN {
             (operation.median_ms * BROKEN_SLOWER, BROKEN_ERROR_RATIO)
         } else {
@@ -265,10 +267,12 @@ mod tests {
 
     use super::*;
 
+    const END: Timestamp = NanoTimestamp::from_ns(1 << 60).to_timestamp();
+
     #[test]
     fn visits_reach_all_services_and_some_fail() {
-        let mut shop = Shop { incident_ns: 0, ..Shop::new(7) };
-        let visits: Vec<_> = (0..2000).flat_map(|_| shop.visit(1 << 60)).collect();
+        let mut shop = Shop { incident: Timestamp::EPOCH, ..Shop::new(7) };
+        let visits: Vec<_> = (0..2000).flat_map(|_| shop.visit(END)).collect();
         let spans = || visits.iter().flat_map(|r| &r.scope_spans).flat_map(|s| &s.spans);
         let names: BTreeSet<_> = spans().map(|span| span.name.as_str()).collect();
         assert_eq!(names.len(), OPERATIONS.len());
@@ -282,7 +286,7 @@ mod tests {
     fn same_seed_gives_the_same_visits() {
         let visits = |seed| {
             let mut shop = Shop::new(seed);
-            (0..50).map(|_| shop.visit(1 << 60)).collect::<Vec<_>>()
+            (0..50).map(|_| shop.visit(END)).collect::<Vec<_>>()
         };
         assert_eq!(visits(3), visits(3));
         assert_ne!(visits(3), visits(4));

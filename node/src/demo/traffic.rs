@@ -1,6 +1,7 @@
 //! Sends the shop's visits to the receiver of an edge at a constant rate, beginning with those of
 //! the past hour.
 
+use std::iter::successors;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use tonic::transport::{Channel, Endpoint};
 use tracing::warn;
 use tributary_disk::Files;
 use tributary_runtime::{Clock, Shutdown};
+use tributary_time::{Millis, Timestamp};
 
 use super::shop::Shop;
 
@@ -29,7 +31,7 @@ pub struct Traffic {
     progress: Progress,
     /// Times whose visits were missed. The latest are sent first, so that the web UI never shows a
     /// drop.
-    missed_ms: Range<i64>,
+    missed: Range<Timestamp>,
     /// Whether this is the region that gets the new version.
     has_incident: bool,
 }
@@ -38,20 +40,22 @@ pub struct Traffic {
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 struct Progress {
     /// The time of the next visit.
-    sent_ms: i64,
-    incident_ms: i64,
+    #[serde(rename = "sent_ms")]
+    sent_to: Timestamp,
+    #[serde(rename = "incident_ms")]
+    incident: Timestamp,
 }
 
-const VISIT_INTERVAL_MS: i64 = 250;
+const VISIT_INTERVAL: Millis = Millis::from_ms(250);
 /// The longest period whose visits are sent in one request.
-const REQUEST_MS: i64 = 60_000;
+const REQUEST_PERIOD: Millis = Millis::MINUTE;
 /// The length of the generated history. After a longer downtime, the traffic begins anew with
 /// another incident.
-const HISTORY_MS: i64 = 3_600_000;
-const INCIDENT_AGE_MS: i64 = 20 * 60_000;
+const HISTORY: Millis = Millis::HOUR;
+const INCIDENT_AGE: Millis = Millis::from_mins(20);
 /// How often the progress is saved. At most this much traffic is sent twice if the process is
 /// killed.
-const SAVE_EVERY_MS: i64 = 10_000;
+const SAVE_EVERY: Millis = Millis::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Traffic {
@@ -68,7 +72,7 @@ impl Traffic {
         let saved = files.read(&path).await?.and_then(|text| serde_json::from_slice(&text).ok());
         let progress: Progress = saved.unwrap_or_default();
         // A later start must not repeat the ids of traces.
-        let shop = Shop::new(seed_for(seed, region) ^ progress.sent_ms as u64);
+        let shop = Shop::new(seed_for(seed, region) ^ progress.sent_to.as_ms() as u64);
         let endpoint = Endpoint::from_shared(format!("http://{receiver}"))?.timeout(TIMEOUT);
         let client = TraceServiceClient::new(endpoint.connect_lazy());
         Ok(Traffic {
@@ -79,7 +83,7 @@ impl Traffic {
             files,
             path,
             progress,
-            missed_ms: 0..0,
+            missed: Range::default(),
             has_incident: region.contains("eu"),
         })
     }
@@ -94,7 +98,7 @@ impl Traffic {
 
     async fn send_forever(&mut self) {
         let mut is_failing = false;
-        let mut saved_ms = 0;
+        let mut saved_to = Timestamp::EPOCH;
         loop {
             let sent = self.send().await;
             if let Err(error) = &sent
@@ -103,39 +107,35 @@ impl Traffic {
                 warn!(%error, receiver = %self.receiver, "cannot send the demo's spans");
             }
             is_failing = sent.is_err();
-            if self.progress.sent_ms >= saved_ms + SAVE_EVERY_MS {
-                saved_ms = self.progress.sent_ms;
+            if self.progress.sent_to >= saved_to + SAVE_EVERY {
+                saved_to = self.progress.sent_to;
                 self.save().await;
             }
-            if is_failing || self.missed_ms.is_empty() {
-                sleep(Duration::from_millis(VISIT_INTERVAL_MS as u64)).await;
+            if is_failing || self.missed.is_empty() {
+                sleep(VISIT_INTERVAL.to_duration()).await;
             }
         }
     }
 
     /// Sends the visits that are due, and some of those that were missed.
     async fn send(&mut self) -> Result<(), tonic::Status> {
-        let now_ms = self.clock.now_ms() / VISIT_INTERVAL_MS * VISIT_INTERVAL_MS;
-        if self.progress.sent_ms < now_ms - HISTORY_MS {
-            self.progress =
-                Progress { sent_ms: now_ms - HISTORY_MS, incident_ms: now_ms - INCIDENT_AGE_MS };
+        let now = self.clock.now().floor(VISIT_INTERVAL);
+        if self.progress.sent_to < now - HISTORY {
+            self.progress = Progress { sent_to: now - HISTORY, incident: now - INCIDENT_AGE };
         }
-        if self.progress.sent_ms < now_ms - REQUEST_MS {
-            self.missed_ms = std::mem::replace(&mut self.progress.sent_ms, now_ms)..now_ms;
+        if self.progress.sent_to < now - REQUEST_PERIOD {
+            self.missed = std::mem::replace(&mut self.progress.sent_to, now)..now;
         }
-        let nanoseconds = |time_ms: i64| time_ms as u64 * 1_000_000;
         if self.has_incident {
-            self.shop.incident_ns = nanoseconds(self.progress.incident_ms);
+            self.shop.incident = self.progress.incident;
         }
-        let missed_from_ms = self.missed_ms.start.max(self.missed_ms.end - REQUEST_MS);
-        let times_ms = [missed_from_ms..self.missed_ms.end, self.progress.sent_ms..now_ms];
-        let ends_ms =
-            times_ms.into_iter().flat_map(|times_ms| times_ms.step_by(VISIT_INTERVAL_MS as usize));
-        let resource_spans =
-            ends_ms.flat_map(|end_ms| self.shop.visit(nanoseconds(end_ms))).collect();
+        let missed_from = self.missed.start.max(self.missed.end - REQUEST_PERIOD);
+        let periods = [missed_from..self.missed.end, self.progress.sent_to..now];
+        let ends = periods.into_iter().flat_map(visit_times);
+        let resource_spans = ends.flat_map(|end| self.shop.visit(end)).collect();
         self.client.export(ExportTraceServiceRequest { resource_spans }).await?;
-        self.missed_ms.end = missed_from_ms;
-        self.progress.sent_ms = now_ms.max(self.progress.sent_ms);
+        self.missed.end = missed_from;
+        self.progress.sent_to = now.max(self.progress.sent_to);
         Ok(())
     }
 
@@ -144,6 +144,11 @@ impl Traffic {
         let text = serde_json::to_vec(&self.progress).expect("numbers can be encoded");
         let _ = self.files.replace(&self.path, text.into()).await;
     }
+}
+
+fn visit_times(period: Range<Timestamp>) -> impl Iterator<Item = Timestamp> {
+    successors(Some(period.start), |time| time.checked_add(VISIT_INTERVAL))
+        .take_while(move |time| *time < period.end)
 }
 
 /// Derives the seed of one region or edge, so that its traces have ids of their own.

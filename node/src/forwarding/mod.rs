@@ -79,7 +79,7 @@ pub(crate) async fn start(
     process.registry().add_budgets(move || observed.budgets());
     let observed = handle.clone();
     let clock = process.clock();
-    process.registry().add(&[], move || observed.collect(clock.now_ms()));
+    process.registry().add(&[], move || observed.collect(clock.now()));
     process.registry().add(&[], move || observed_sampler.collect());
     let context = edge.receiver_context();
     let next = Arc::new(edge);

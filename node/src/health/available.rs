@@ -17,13 +17,13 @@ pub(super) struct Report {
 }
 
 pub(super) fn report(health: &Health) -> Report {
-    let since_ms = health.since_ms();
-    // The difference is negative if the clock was set back.
-    let uptime = u64::try_from(health.now_ms() - since_ms).unwrap_or(0);
+    let since = health.since();
+    // It is zero if the clock was set back.
+    let uptime = (health.now() - since).to_duration();
     Report {
         status: if health.is_available() { "Server available" } else { "Server not available" },
-        up_since: rfc3339::format(since_ms),
-        uptime: go_duration(Duration::from_millis(uptime)),
+        up_since: rfc3339::format(since),
+        uptime: go_duration(uptime),
     }
 }
 
@@ -47,14 +47,15 @@ mod tests {
     use std::sync::Arc;
 
     use tributary_runtime::testing::ManualClock;
+    use tributary_time::Timestamp;
 
     use super::*;
 
     #[test]
     fn report_has_the_format_of_the_collector() {
-        let clock = Arc::new(ManualClock::at_ms(1_767_361_020_250));
+        let clock = Arc::new(ManualClock::at(Timestamp::from_ms(1_767_361_020_250)));
         let health = Health::new(clock.clone());
-        clock.set_ms(1_767_361_020_250 + 3_723_500);
+        clock.set(Timestamp::from_ms(1_767_361_020_250 + 3_723_500));
         let written = || serde_json::to_string(&report(&health)).unwrap();
         assert_eq!(
             written(),
@@ -66,9 +67,9 @@ mod tests {
 
     #[test]
     fn uptime_is_zero_after_the_clock_is_set_back() {
-        let clock = Arc::new(ManualClock::at_ms(5_000));
+        let clock = Arc::new(ManualClock::at(Timestamp::from_ms(5_000)));
         let health = Health::new(clock.clone());
-        clock.set_ms(0);
+        clock.set(Timestamp::from_ms(0));
         assert_eq!(report(&health).uptime, "0s");
     }
 }

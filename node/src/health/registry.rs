@@ -8,6 +8,7 @@ use tributary_admin_proto::ClusterHealth;
 use tributary_control::ClusterStatus;
 use tributary_edge::EdgeMetrics;
 use tributary_runtime::Clock;
+use tributary_time::Timestamp;
 
 use super::cluster::ClusterCheck;
 
@@ -33,7 +34,7 @@ pub struct Health {
 
 struct Shared {
     clock: Arc<dyn Clock>,
-    since_ms: i64,
+    since: Timestamp,
     starting: AtomicBool,
     stopping: AtomicBool,
     /// The conditions that the node waits for before it is ready, by the name of the component.
@@ -50,7 +51,7 @@ struct WatchedComponent {
     /// The result of the last check.
     health: ComponentHealth,
     /// Time of the first check with this result.
-    since_ms: i64,
+    since: Timestamp,
 }
 
 /// The result of checking a component.
@@ -58,16 +59,16 @@ struct WatchedComponent {
 pub(super) struct ComponentStatus {
     pub(super) name: String,
     pub(super) health: ComponentHealth,
-    pub(super) since_ms: i64,
+    pub(super) since: Timestamp,
 }
 
 impl Health {
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        let since_ms = clock.now_ms();
+        let since = clock.now();
         Health {
             shared: Arc::new(Shared {
                 clock,
-                since_ms,
+                since,
                 starting: Default::default(),
                 stopping: Default::default(),
                 awaited: Default::default(),
@@ -109,10 +110,10 @@ impl Health {
     /// Adds a component that is checked for each request to the health port. `check` must be fast.
     pub fn watch(&self, name: &str, check: impl Fn() -> ComponentHealth + Send + 'static) {
         let name = name.to_owned();
-        let since_ms = self.now_ms();
+        let since = self.now();
         let check = Box::new(check);
         let health = ComponentHealth::Ok;
-        self.shared.components.lock().push(WatchedComponent { name, check, health, since_ms });
+        self.shared.components.lock().push(WatchedComponent { name, check, health, since });
     }
 
     pub fn watch_delivery(&self, metrics: Arc<EdgeMetrics>) {
@@ -143,28 +144,28 @@ impl Health {
         self.shared.stopping.load(Ordering::Acquire)
     }
 
-    pub(super) fn since_ms(&self) -> i64 {
-        self.shared.since_ms
+    pub(super) fn since(&self) -> Timestamp {
+        self.shared.since
     }
 
-    pub(super) fn now_ms(&self) -> i64 {
-        self.shared.clock.now_ms()
+    pub(super) fn now(&self) -> Timestamp {
+        self.shared.clock.now()
     }
 
     /// Checks all components, and returns them in the order in which they were added.
     pub(super) fn check(&self) -> Vec<ComponentStatus> {
-        let now_ms = self.now_ms();
+        let now = self.now();
         let mut components = self.shared.components.lock();
         let mut statuses = Vec::with_capacity(components.len());
         for component in components.iter_mut() {
             let health = (component.check)();
             if health != component.health {
                 component.health = health.clone();
-                component.since_ms = now_ms;
+                component.since = now;
             }
             let name = component.name.clone();
-            let since_ms = component.since_ms;
-            statuses.push(ComponentStatus { name, health, since_ms });
+            let since = component.since;
+            statuses.push(ComponentStatus { name, health, since });
         }
         statuses
     }
@@ -201,17 +202,24 @@ mod tests {
         let (disk, state) = tokio::sync::watch::channel(ComponentHealth::Ok);
         health.watch("disk", move || state.borrow().clone());
         health.watch("other", || ComponentHealth::Ok);
-        let expected = |since_ms, health| ComponentStatus { name: "disk".into(), health, since_ms };
+        let expected = |since_ms, health| ComponentStatus {
+            name: "disk".into(),
+            health,
+            since: Timestamp::from_ms(since_ms),
+        };
         assert_eq!(health.check()[0], expected(0, ComponentHealth::Ok));
-        clock.set_ms(5);
+        clock.set(Timestamp::from_ms(5));
         disk.send_replace(ComponentHealth::degraded("slow"));
         assert_eq!(health.check()[0], expected(5, ComponentHealth::degraded("slow")));
-        clock.set_ms(7);
+        clock.set(Timestamp::from_ms(7));
         assert_eq!(health.check()[0], expected(5, ComponentHealth::degraded("slow")));
         disk.send_replace(ComponentHealth::Ok);
         assert_eq!(health.check()[0], expected(7, ComponentHealth::Ok));
-        let other =
-            ComponentStatus { name: "other".into(), health: ComponentHealth::Ok, since_ms: 0 };
+        let other = ComponentStatus {
+            name: "other".into(),
+            health: ComponentHealth::Ok,
+            since: Timestamp::EPOCH,
+        };
         assert_eq!(health.check()[1], other);
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use tributary_model::rfc3339;
+use tributary_time::Timestamp;
 
 use super::available;
 use super::registry::{ComponentHealth, ComponentStatus, Health};
@@ -54,35 +55,35 @@ pub(super) fn report(health: &Health) -> Report {
     let components = health.check();
     let degraded = components.iter().find(|component| component.health != ComponentHealth::Ok);
     let whole = if health.is_stopping() {
-        Status::new(false, "StatusStopping", None, health.now_ms())
+        Status::new(false, "StatusStopping", None, health.now())
     } else if health.is_starting() {
-        Status::new(false, "StatusStarting", None, health.since_ms())
+        Status::new(false, "StatusStarting", None, health.since())
     } else if let Some(component) = degraded {
         Status::from_component(component)
     } else {
-        let changes = components.iter().map(|component| component.since_ms);
-        let changed = changes.chain([health.since_ms()]).max();
+        let changes = components.iter().map(|component| component.since);
+        let changed = changes.chain([health.since()]).max();
         Status::new(true, "StatusOK", None, changed.unwrap_or_default())
     };
     let components = components
         .iter()
         .map(|component| (component.name.clone(), Status::from_component(component)))
         .collect();
-    Report { start_time: rfc3339::format(health.since_ms()), whole, components }
+    Report { start_time: rfc3339::format(health.since()), whole, components }
 }
 
 impl Status {
-    fn new(healthy: bool, status: &'static str, error: Option<String>, time_ms: i64) -> Self {
-        Status { healthy, status, error, status_time: rfc3339::format(time_ms) }
+    fn new(healthy: bool, status: &'static str, error: Option<String>, time: Timestamp) -> Self {
+        Status { healthy, status, error, status_time: rfc3339::format(time) }
     }
 
     fn from_component(component: &ComponentStatus) -> Self {
         match &component.health {
-            ComponentHealth::Ok => Status::new(true, "StatusOK", None, component.since_ms),
+            ComponentHealth::Ok => Status::new(true, "StatusOK", None, component.since),
             // Recoverable: the component still works, and may recover without a restart.
             ComponentHealth::Degraded { reason } => {
                 let error = Some(reason.clone());
-                Status::new(true, "StatusRecoverableError", error, component.since_ms)
+                Status::new(true, "StatusRecoverableError", error, component.since)
             }
         }
     }
@@ -99,7 +100,7 @@ mod tests {
 
     #[test]
     fn report_has_the_format_of_healthcheckv2() {
-        let clock = Arc::new(ManualClock::at_ms(1_767_361_020_000));
+        let clock = Arc::new(ManualClock::at(Timestamp::from_ms(1_767_361_020_000)));
         let health = Health::new(clock.clone());
         let (disk, state) = tokio::sync::watch::channel(ComponentHealth::Ok);
         health.watch("disk", move || state.borrow().clone());
@@ -114,7 +115,7 @@ mod tests {
                 "components": {"disk": healthy, "page": healthy},
             })
         );
-        clock.set_ms(1_767_361_021_000);
+        clock.set(Timestamp::from_ms(1_767_361_021_000));
         disk.send_replace(ComponentHealth::degraded("is slow"));
         let slow = json!({
             "healthy": true, "status": "StatusRecoverableError", "error": "is slow",

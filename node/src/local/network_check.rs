@@ -14,7 +14,8 @@ use tributary_client::SCRIPT_PATH;
 use tributary_config::LinkTransport;
 use tributary_identity::{CredentialsError, IdentityRecord, JoinToken, Role};
 use tributary_link::{Addresses, Identity, Link, ProtocolErrors, Proxy, SystemNetwork};
-use tributary_runtime::{Clock, MAX_CLOCK_OFFSET_MS, SystemClock};
+use tributary_runtime::{Clock, MAX_CLOCK_OFFSET, SystemClock};
+use tributary_time::{Millis, Timestamp};
 use tributary_tls::Alpn;
 use tributary_tls::pki::{CORE_DNS_NAME, TrustedCas};
 
@@ -110,7 +111,7 @@ pub async fn run(options: Options) -> Result<()> {
 impl Check {
     async fn admin_port(&self, address: &str) -> Findings {
         let mut findings = Findings::new(format!("{address}, the admin port (TCP)"));
-        let offset_ms = match SystemNetwork::from_env().proxy_for(address) {
+        let offset = match SystemNetwork::from_env().proxy_for(address) {
             Some(proxy) => self.through_proxy(&proxy, address, &mut findings).await,
             None => {
                 findings
@@ -119,9 +120,9 @@ impl Check {
                 self.directly(address, &mut findings).await
             }
         };
-        let Some(offset_ms) = offset_ms else { return findings };
-        let difference = format!("it differs from the core's by {} s", offset_ms / 1000);
-        findings.is_usable = offset_ms.unsigned_abs() <= MAX_CLOCK_OFFSET_MS;
+        let Some(offset) = offset else { return findings };
+        let difference = format!("it differs from the core's by {} s", offset.as_secs());
+        findings.is_usable = offset.abs() <= MAX_CLOCK_OFFSET;
         let outcome = if findings.is_usable {
             Ok(difference)
         } else {
@@ -141,19 +142,19 @@ impl Check {
         proxy: &Proxy,
         address: &str,
         findings: &mut Findings,
-    ) -> Option<i64> {
+    ) -> Option<Millis> {
         let describe = |_: &_| format!("{} opens a tunnel", proxy.address());
         let tunnel = findings.note("proxy", proxy.tunnel(address).await, describe);
-        if let Some(offset_ms) = self.verify_core(tunnel, findings).await {
-            return Some(offset_ms);
+        if let Some(offset) = self.verify_core(tunnel, findings).await {
+            return Some(offset);
         }
         let mut direct = Findings::new(String::new());
-        let offset_ms = self.directly(address, &mut direct).await?;
+        let offset = self.directly(address, &mut direct).await?;
         findings.steps.extend(direct.steps);
-        Some(offset_ms)
+        Some(offset)
     }
 
-    async fn directly(&self, address: &str, findings: &mut Findings) -> Option<i64> {
+    async fn directly(&self, address: &str, findings: &mut Findings) -> Option<Millis> {
         findings.resolve(address).await?;
         let describe = |_: &_| "a direct connection works".into();
         let stream =
@@ -162,15 +163,18 @@ impl Check {
     }
 
     /// Verifies the core's certificate over `stream`, and returns how far this machine's clock is
-    /// ahead of the core's, in milliseconds. Returns `None` without a stream, or if the check
-    /// fails.
-    async fn verify_core(&self, stream: Option<TcpStream>, findings: &mut Findings) -> Option<i64> {
+    /// ahead of the core's. Returns `None` without a stream, or if the check fails.
+    async fn verify_core(
+        &self,
+        stream: Option<TcpStream>,
+        findings: &mut Findings,
+    ) -> Option<Millis> {
         let describe = |_: &_| "the core has one from the cluster's CA".into();
-        findings.note("certificate", in_time(self.clock_offset_ms(stream?)).await, describe)
+        findings.note("certificate", in_time(self.clock_offset(stream?)).await, describe)
     }
 
     /// Verifies the core, and compares this machine's clock with the header `Date` of a response.
-    async fn clock_offset_ms(&self, stream: TcpStream) -> Result<i64> {
+    async fn clock_offset(&self, stream: TcpStream) -> Result<Millis> {
         let mut stream =
             Box::pin(tributary_tls::connect(stream, self.ca, CORE_DNS_NAME, Alpn::Http1)).await?;
         stream.write_all(format!("HEAD {SCRIPT_PATH} HTTP/1.0\r\n\r\n").as_bytes()).await?;
@@ -180,7 +184,8 @@ impl Check {
         let response = String::from_utf8_lossy(&response);
         let date = response.lines().find_map(|line| line.strip_prefix("date: "));
         let date = httpdate::parse_http_date(date.context("the core's response has no date")?)?;
-        Ok(SystemClock.now_ms() - date.duration_since(UNIX_EPOCH)?.as_millis() as i64)
+        let core_time = Timestamp::EPOCH + Millis::from_duration(date.duration_since(UNIX_EPOCH)?);
+        Ok(SystemClock.now() - core_time)
     }
 
     async fn link_port(&self, address: &str) -> Findings {
@@ -207,7 +212,7 @@ impl Check {
     /// Makes a connection with the edge's own certificate, if it has one. Returns false if that fails.
     async fn connect_link(&self, route: Addresses, findings: &mut Findings) -> bool {
         let Some(identity) = self.identity.clone() else { return true };
-        let hours = (identity.validity().expires_s - SystemClock.now_ms() / 1000) / 3600;
+        let hours = (identity.validity().expires.as_secs() - SystemClock.now().as_secs()) / 3600;
         let link = Link::new(
             SystemNetwork::from_env(),
             identity,

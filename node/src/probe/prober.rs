@@ -11,7 +11,8 @@ use tracing::{info, warn};
 use tributary_api::ProbedTarget;
 use tributary_edge::{EdgeHandle, Sample, SampleDelivery};
 use tributary_model::{Labels, METRIC_NAME, Metadata};
-use tributary_runtime::{Clock, DAY_MS, Metric, MetricValue, Shutdown};
+use tributary_runtime::{Clock, Metric, MetricValue, Shutdown};
+use tributary_time::{Millis, Timestamp};
 
 use super::metrics::ProbeMetrics;
 use super::options::Options;
@@ -35,8 +36,8 @@ pub struct Prober {
     states: watch::Sender<Arc<[TargetState]>>,
     /// Whether the samples of the last round could not be stored.
     failing: bool,
-    /// The last day on which the metrics' metadata was stored. Days are counted from 1970.
-    metadata_day: Option<i64>,
+    /// The start of the last day on which the metrics' metadata was stored.
+    metadata_day: Option<Timestamp>,
     /// The number of remaining rounds that omit the gauges of tenants, if there are many.
     brief_rounds: u8,
 }
@@ -70,7 +71,7 @@ impl Handle {
             timeout: self.options.timeout,
             health: state.health.as_str(),
             last_error: state.last_error.clone(),
-            last_probe_ms: state.last_probe_ms,
+            last_probe: state.last_probe,
             last_duration: state.last_duration,
         };
         self.targets().iter().map(report).collect()
@@ -125,21 +126,21 @@ impl Prober {
     }
 
     async fn run_round(&mut self) {
-        let at_ms = self.clock.now_ms();
+        let at = self.clock.now();
         let limit = self.options.timeout;
-        let probes = self.targets.iter().map(|target| probe(target, at_ms, limit));
+        let probes = self.targets.iter().map(|target| probe(target, at, limit));
         let states: Arc<[TargetState]> = join_all(probes).await.into();
         self.metrics.rounds.add(1);
         log_changes(&self.states.borrow(), &states);
         self.states.send_replace(states.clone());
         let is_brief = self.brief_rounds > 0;
         self.brief_rounds = self.brief_rounds.saturating_sub(1);
-        let mut samples = samples(&states, &self.registry, is_brief, at_ms);
-        let day = at_ms / DAY_MS;
+        let mut samples = samples(&states, &self.registry, is_brief, at);
+        let day = at.floor(Millis::DAY);
         if self.metadata_day != Some(day) {
             samples.extend(metadata(&self.registry).map(|metadata| {
                 // Metadata is stored in the labels. The value has no meaning.
-                Sample { labels: metadata.labels(), time_ms: at_ms, value: 1.0 }
+                Sample { labels: metadata.labels(), time: at, value: 1.0 }
             }));
         }
         if self.store(samples).await {
@@ -179,7 +180,7 @@ impl Prober {
     }
 }
 
-async fn probe(target: &Target, at_ms: i64, limit: Duration) -> TargetState {
+async fn probe(target: &Target, at: Timestamp, limit: Duration) -> TargetState {
     let began = Instant::now();
     let error = match timeout(limit, target.probe()).await {
         Ok(Ok(())) => None,
@@ -190,7 +191,7 @@ async fn probe(target: &Target, at_ms: i64, limit: Duration) -> TargetState {
         target: target.clone(),
         health: if error.is_none() { TargetHealth::Up } else { TargetHealth::Down },
         last_error: error.unwrap_or_default(),
-        last_probe_ms: Some(at_ms),
+        last_probe: Some(at),
         last_duration: began.elapsed(),
     }
 }
@@ -213,11 +214,11 @@ fn samples(
     states: &[TargetState],
     registry: &Registry,
     is_brief: bool,
-    time_ms: i64,
+    time: Timestamp,
 ) -> Vec<Sample> {
     let up = states.iter().map(|state| {
         let value = if state.health == TargetHealth::Up { 1.0 } else { 0.0 };
-        Sample { labels: with_name(&state.target.labels, "up"), time_ms, value }
+        Sample { labels: with_name(&state.target.labels, "up"), time, value }
     });
     let mut samples: Vec<_> = up.collect();
     if let Some(own) = states.first().filter(|own| own.health == TargetHealth::Up) {
@@ -228,7 +229,7 @@ fn samples(
             metrics.retain(|metric| !is_tenant_gauge(metric));
         }
         let stored = metrics.iter().flat_map(|metric| labelled_samples(metric, &own.target.labels));
-        samples.extend(stored.map(|(labels, value)| Sample { labels, time_ms, value }));
+        samples.extend(stored.map(|(labels, value)| Sample { labels, time, value }));
     }
     samples
 }
@@ -291,8 +292,9 @@ mod tests {
                 });
             }
             // One sample is `up`.
-            [false, true]
-                .map(|is_brief| (samples(&own, &registry, is_brief, 0).len() - 1) / tenants)
+            [false, true].map(|is_brief| {
+                (samples(&own, &registry, is_brief, Timestamp::EPOCH).len() - 1) / tenants
+            })
         };
         assert_eq!(stored(MANY_TENANT_GAUGES), [2, 2]);
         assert_eq!(stored(MANY_TENANT_GAUGES + 1), [2, 1]);

@@ -60,7 +60,7 @@ async fn targets_that_fail_have_up_0() {
     );
     assert_eq!(states[2].last_error, "server returned HTTP status 500");
     assert!(states[3].last_error.contains("cannot connect"), "{}", states[3].last_error);
-    assert!(states.iter().all(|state| state.last_probe_ms.is_some()));
+    assert!(states.iter().all(|state| state.last_probe.is_some()));
 
     let own_metric =
         format!(r#"{{__name__="test_total",edge="local",instance="{own}",job="tributary"}}"#);

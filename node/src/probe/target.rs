@@ -10,6 +10,7 @@ use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST};
 use reqwest::RequestBuilder;
 use tributary_http_client::{self as http_client, Response, root_cause};
 use tributary_model::{Labels, Signal};
+use tributary_time::Timestamp;
 use tributary_tls::pki::NODE_DNS_NAME;
 use tributary_tls::{Alpn, ClientTls, ServerCertificates, client_config};
 
@@ -143,7 +144,7 @@ pub struct TargetState {
     /// The reason why the last probe failed. The string is empty if the target is up or has not
     /// been probed yet.
     pub last_error: String,
-    pub last_probe_ms: Option<i64>,
+    pub last_probe: Option<Timestamp>,
     pub last_duration: Duration,
 }
 
@@ -153,7 +154,7 @@ impl TargetState {
             target,
             health: TargetHealth::Unknown,
             last_error: String::new(),
-            last_probe_ms: None,
+            last_probe: None,
             last_duration: Duration::ZERO,
         }
     }
@@ -173,13 +174,13 @@ mod tests {
 
     #[tokio::test]
     async fn probe_over_tls_sends_its_key_and_trusts_only_the_ca_of_the_cluster() {
-        let now_ms = SystemClock.now_ms();
-        let ca = CertificateAuthority::create(now_ms).unwrap();
+        let now = SystemClock.now();
+        let ca = CertificateAuthority::create(now).unwrap();
         let key = NodeKey::generate();
         // The certificate of an edge is not valid for the address that is probed.
         let name = PeerName::Edge("north".into());
         let certificates_of = |ca: &CertificateAuthority| {
-            let own = ca.server_certificate(&name, &key.public(), &[], now_ms).unwrap();
+            let own = ca.server_certificate(&name, &key.public(), &[], now).unwrap();
             let certificates = Arc::<ServerCertificates>::default();
             certificates.set_cluster_certificate(&(own + &ca.certificate), &key.pem()).unwrap();
             certificates
@@ -200,7 +201,7 @@ mod tests {
             Target::receiver("edge", address).with_credentials("secret", Some(certificates_of(ca)))
         };
         trusting(&ca).probe().await.unwrap();
-        let other = CertificateAuthority::create(now_ms).unwrap();
+        let other = CertificateAuthority::create(now).unwrap();
         let error = trusting(&other).probe().await.unwrap_err().to_string();
         assert!(error.contains("cannot connect") && error.contains("certificate"), "{error}");
     }

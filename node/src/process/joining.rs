@@ -11,6 +11,7 @@ use tributary_config::Config;
 use tributary_disk::Files;
 use tributary_identity::{JoinOptions, Role, bootstrap, is_registered, join};
 use tributary_runtime::{Clock, SystemClock};
+use tributary_time::Timestamp;
 use tributary_tls::pki::{CertificateAuthority, PeerName};
 
 use crate::backup;
@@ -42,7 +43,7 @@ pub struct Joining {
 #[derive(Clone, Debug)]
 pub struct RestoreSource {
     pub url: BucketUrl,
-    pub until_ms: Option<i64>,
+    pub until: Option<Timestamp>,
     pub accepts_loss: bool,
     pub takes_over: bool,
 }
@@ -63,11 +64,11 @@ impl RestoreSource {
         }
         let restore = Restore {
             source: &source,
-            until_ms: self.until_ms,
+            until: self.until,
             accepts_loss: self.accepts_loss,
             target: RestoreTarget::Cluster { backup: own.as_ref(), takes_over: self.takes_over },
         };
-        let prepared = Box::pin(restore.prepare(files, SystemClock.now_ms())).await;
+        let prepared = Box::pin(restore.prepare(files, SystemClock.now())).await;
         prepared.with_context(|| format!("cannot restore {}", self.url))
     }
 }
@@ -136,7 +137,7 @@ impl Joining {
                     zone,
                     config.listen.hosts.clone(),
                     ca,
-                    SystemClock.now_ms(),
+                    SystemClock.now(),
                 )
                 .await?);
             }

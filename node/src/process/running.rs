@@ -190,7 +190,7 @@ impl Process {
         let clock = self.clock.clone();
         let journal_limit = self.options.config.edge.journal.max_size.get();
         self.health.watch(component, move || {
-            metrics.observe_time(clock.now_ms());
+            metrics.observe_time(clock.now());
             health::edge(&metrics, journal_limit)
         });
     }

@@ -70,6 +70,7 @@ impl CumulativeBuckets {
 #[cfg(test)]
 mod tests {
     use tributary_model::{Delta, Group, GroupId};
+    use tributary_time::Millis;
 
     use super::*;
 
@@ -98,7 +99,7 @@ mod tests {
     fn histogram_has_the_bounds_of_all_layouts() {
         let layout = |bounds: &[u64]| {
             let bounds = bounds.iter().map(|ms| ms * 1_000_000).collect();
-            Layout::new(10_000, bounds).expect("valid")
+            Layout::new(Millis::from_secs(10), bounds).expect("valid")
         };
         let a = layout(&[1, 10]);
         let b = layout(&[5, 10, 20]);

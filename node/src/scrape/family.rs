@@ -125,11 +125,13 @@ fn unit(ns: u64) -> &'static str {
 mod tests {
     use tributary_edge::TotalsPage;
     use tributary_model::{Delta, Group, SpanKind, StatusCode, Tenant};
+    use tributary_time::Millis;
 
     use super::*;
 
     fn page(span_name: &str) -> TotalsPage {
-        let layout = Layout::new(10_000, vec![2_000_000, 5_000_000_000]).expect("valid");
+        let layout =
+            Layout::new(Millis::from_secs(10), vec![2_000_000, 5_000_000_000]).expect("valid");
         let group = Group {
             service: "cart".into(),
             span_name: span_name.into(),

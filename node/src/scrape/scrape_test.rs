@@ -84,7 +84,7 @@ impl World {
 
     /// Sends one span of 3 ms for each name.
     async fn send(&self, edge: usize, names: &[String]) {
-        let now_ns = SystemClock.now_ns();
+        let now_ns = SystemClock.now_ns().as_ns();
         let span = |name: &String| Span {
             span_id: rand::random::<u64>().to_be_bytes().to_vec(),
             ..otlp::span(name, now_ns - 3_000_000, now_ns)
@@ -279,7 +279,7 @@ async fn a_million_groups_stream_in_bounded_memory() {
     const MAX_MIB: f64 = 32.0;
     // The clock stands still, so no window ends. Flushing windows uses and frees memory, which
     // would hide the response's own use.
-    let clock = Arc::new(ManualClock::at_ms(SystemClock.now_ms()));
+    let clock = Arc::new(ManualClock::at(SystemClock.now()));
     let world = World::with_clock(&["north"], clock).await;
     for (at, names) in names(GROUPS).chunks(10_000).enumerate() {
         world.send(0, names).await;

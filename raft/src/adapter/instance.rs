@@ -17,6 +17,7 @@ use tracing::error;
 use tributary_proto::Timeline;
 use tributary_runtime::Shutdown;
 use tributary_store::{LogPosition, ReplicaState};
+use tributary_time::Millis;
 use tributary_wal::streams::StreamError;
 
 use crate::adapter::activity::Activity;
@@ -175,15 +176,15 @@ impl Instance {
 /// The settings of openraft. Two cores share one heartbeat for all Raft groups, which openraft does
 /// not see. So its timers are off, and the link ends requests that take too long (decision 0032).
 fn config(has_sole_leader: bool) -> Config {
-    const MINUTE_MS: u64 = 60_000;
+    let in_ms = |duration: Millis| duration.as_ms().unsigned_abs();
     let config = Config {
         enable_tick: false,
         enable_elect: false,
-        heartbeat_interval: MINUTE_MS,
-        election_timeout_min: 2 * MINUTE_MS,
+        heartbeat_interval: in_ms(Millis::MINUTE),
+        election_timeout_min: in_ms(Millis::from_mins(2)),
         // This is also the leader's lease. It has to outlast an idle time, and `end_leader_lease`
         // ends it.
-        election_timeout_max: 24 * 60 * MINUTE_MS,
+        election_timeout_max: in_ms(Millis::DAY),
         // A former leader with other members needs a pre-vote first, or it would depose its
         // successor.
         enable_leader_restore: Some(has_sole_leader),

@@ -6,6 +6,7 @@ use tributary_disk::memory::MemoryDisk;
 use tributary_metadata::{Content, Membership, RaftGroupId};
 use tributary_runtime::testing::ManualClock;
 use tributary_runtime::{ClusterClock, Shutdown};
+use tributary_time::Timestamp;
 use tributary_wal::streams::{StreamId, StreamsHandle, StreamsService};
 
 use crate::adapter::local_replica::LocalReplica;
@@ -59,6 +60,6 @@ pub(crate) fn node(id: u64) -> Arc<RaftNode> {
         membership,
         None,
         None,
-        ClusterClock::new(Arc::new(ManualClock::at_ms(0))),
+        ClusterClock::new(Arc::new(ManualClock::at(Timestamp::EPOCH))),
     )
 }

@@ -93,7 +93,7 @@ impl Cluster {
             let name = format!("core/{}", name.unwrap_or_default());
             Actor { name, address: String::new(), section: AuditOwner::Nodes }
         });
-        AuditRecord { id: rand::random(), time_ms: self.now_ms(), actor, event, error: None }
+        AuditRecord { id: rand::random(), time: self.now(), actor, event, error: None }
     }
 
     async fn change_with_record(

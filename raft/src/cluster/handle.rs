@@ -13,11 +13,13 @@ use tributary_proto::ShardId;
 use tributary_proto::link::{Identify, Request, RequestKind};
 use tributary_runtime::{Clock, Metric, NamedBudget};
 use tributary_store::{LogPosition, Replica, StoreHandle};
+use tributary_time::Timestamp;
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::types::entry_leader;
 use crate::error::ReplicationError;
 use crate::node::core_condition::CoreCondition;
+use crate::node::deletion_clock::DeletionTime;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
 use crate::replication::applied_log::AppliedLog;
@@ -79,14 +81,14 @@ impl Cluster {
 /// The clocks (decision 0099).
 impl Cluster {
     /// The cluster time: the median of the cores' clocks.
-    pub fn now_ms(&self) -> i64 {
-        self.node.clock.now_ms()
+    pub fn now(&self) -> Timestamp {
+        self.node.clock.now()
     }
 
     /// The cluster time, without any forward jump of more than a day that no operator has
     /// confirmed.
-    pub fn steady_now_ms(&self) -> i64 {
-        self.node.deletion_clock.without_jump(self.now_ms())
+    pub fn steady_now(&self) -> Timestamp {
+        self.node.deletion_clock.without_jump(self.now())
     }
 
     /// Whether this core has compared its clock with enough others. Before that it may be wrong.
@@ -101,21 +103,21 @@ impl Cluster {
 
     /// The time by which data and backups expire. It does not follow a jump of the cluster time, and
     /// is `None` while the clocks do not agree.
-    pub fn deletion_ms(&self) -> Option<i64> {
-        self.node.deletion_ms()
+    pub fn deletion_time(&self) -> Option<DeletionTime> {
+        self.node.deletion_time()
     }
 
     /// Lets the deletion clock jump to the cluster time, and returns that time.
-    pub async fn confirm_time(&self) -> Result<i64, ReplicationError> {
+    pub async fn confirm_time(&self) -> Result<Timestamp, ReplicationError> {
         if !self.has_agreed_time() {
             return Err(ReplicationError::ClocksDisagree);
         }
-        let now_ms = self.now_ms();
-        self.node.deletion_clock.set(now_ms);
+        let now = self.now();
+        self.node.deletion_clock.set(now);
         if let Some(file) = &self.node.file {
             self.node.deletion_clock.save(&*file.disk).await?;
         }
-        Ok(now_ms)
+        Ok(now)
     }
 }
 

@@ -11,19 +11,20 @@ use tributary_model::Tenant;
 use tributary_proto::link::{EdgeProducers, Levels, ListProducers, ReportLoss, ShardProgress};
 use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_store::{Consensus, DeleteRequest, View};
+use tributary_time::{Millis, Timestamp};
 
 use crate::cluster::handle::Cluster;
 use crate::error::ReplicationError;
 use crate::replication::raft_groups::ChangeError;
 
-/// The most milliseconds by which a watermark may be ahead of the cluster time. One that is further
-/// ahead comes from a wrong clock.
-const MAX_WATERMARK_LEAD_MS: i64 = 10_000;
-/// The most milliseconds by which the end of a window that is open now lies ahead of the clock.
-const OPEN_WINDOW_MS: i64 = 60_000;
+/// The most by which a watermark may be ahead of the cluster time. One that is further ahead comes
+/// from a wrong clock.
+const MAX_WATERMARK_LEAD: Millis = Millis::from_secs(10);
+/// The most by which the end of a window that is open now lies ahead of the clock.
+const OPEN_WINDOW: Millis = Millis::MINUTE;
 /// The earliest plausible watermark: the beginning of 2026. No release existed before, so an
 /// earlier one is from a wrong clock.
-const EARLIEST_WATERMARK_MS: i64 = 1_767_225_600_000;
+const EARLIEST_WATERMARK: Timestamp = Timestamp::from_secs(1_767_225_600);
 
 #[async_trait]
 impl Shards for Cluster {
@@ -57,7 +58,7 @@ impl Shards for Cluster {
         batches: &[ProducerMessage],
     ) -> Vec<Result<Ack, ProposeError>> {
         if self.has_checked_time() {
-            let answers = if batches.iter().any(|batch| is_from_the_future(batch, self.now_ms())) {
+            let answers = if batches.iter().any(|batch| is_from_the_future(batch, self.now())) {
                 self.propose_from_the_future(shard, batches.to_vec()).await
             } else {
                 self.store.propose_in_order(shard, batches).await
@@ -107,9 +108,9 @@ impl Cluster {
         }
         // A copy applies the delete later, and must keep what has arrived after the open window.
         let mut request = request.clone();
-        let latest_ms = self.now_ms() + OPEN_WINDOW_MS;
+        let latest = self.now() + OPEN_WINDOW;
         if !request.id.erases() {
-            request.range.to_ms = request.range.to_ms.min(latest_ms).max(request.range.from_ms);
+            request.range.to = request.range.to.min(latest).max(request.range.from);
         }
         let request = request.encode().into();
         Box::pin(self.change_without_record(MetadataCommand::LogDelete { request })).await
@@ -177,12 +178,12 @@ impl Cluster {
         shard: ShardId,
         message: ProducerMessage,
     ) -> Result<Ack, ProposeError> {
-        match message.watermark_ms() {
-            _ if is_from_the_future(&message, self.now_ms()) => {
+        match watermark_of(&message) {
+            _ if is_from_the_future(&message, self.now()) => {
                 self.propose_from_the_future(shard, vec![message]).await.remove(0)
             }
             // The shard may take a new producer for one that has expired long ago.
-            Some(..EARLIEST_WATERMARK_MS) => {
+            Some(watermark) if watermark < EARLIEST_WATERMARK => {
                 match self.store.propose(shard, message.clone()).await? {
                     Ack::ProducerClosed => {
                         self.store.propose(shard, message.with_watermark(i64::MIN)).await
@@ -201,18 +202,18 @@ impl Cluster {
         shard: ShardId,
         messages: Vec<ProducerMessage>,
     ) -> Vec<Result<Ack, ProposeError>> {
-        let now_ms = self.now_ms();
+        let now = self.now();
         let count = messages.len();
         let edge = messages[0].producer().edge;
         let are_ahead: Vec<_> =
-            messages.iter().map(|message| is_from_the_future(message, now_ms)).collect();
-        let present_ms = now_ms - now_ms % MAX_WATERMARK_LEAD_MS;
+            messages.iter().map(|message| is_from_the_future(message, now)).collect();
+        let present = now.floor(MAX_WATERMARK_LEAD);
         let messages: Vec<_> = messages
             .into_iter()
             .zip(&are_ahead)
             .map(
                 |(message, is_ahead)| {
-                    if *is_ahead { message.with_watermark(present_ms) } else { message }
+                    if *is_ahead { message.with_watermark(present.as_ms()) } else { message }
                 },
             )
             .collect();
@@ -235,8 +236,8 @@ impl Cluster {
     /// Records as a loss that the shard has dropped samples which an edge has acknowledged by its
     /// own clock.
     async fn record_samples_from_the_future(&self, shard: ShardId, edge: EdgeId) {
-        let now_ms = self.now_ms();
-        let mut loss = DataLoss::after(LossCause::MissingBatches, now_ms, now_ms, [shard.0]);
+        let now = self.now();
+        let mut loss = DataLoss::after(LossCause::MissingBatches, now, now, [shard.0]);
         let name = self.metadata().edges.get(&edge.to_string()).map(|edge| edge.name.to_string());
         warn!(edge = name, %shard, "samples are dropped, since the edge's clock is far ahead of the cluster time");
         loss.edges.extend(name);
@@ -250,19 +251,21 @@ impl Cluster {
 
     fn loss_from_report(&self, edge: EdgeId, report: &ReportLoss) -> Result<DataLoss, ChangeError> {
         let metadata = self.metadata();
-        let to_ms = report.to_ms.min(self.now_ms());
+        let to = Timestamp::from_ms(report.to_ms).min(self.now());
         let mut loss = match report.shard {
             None => {
                 let shards = 0..self.store.shards();
-                DataLoss::new(LossCause::DamagedJournal, report.from_ms(), to_ms, shards)
+                let from = Timestamp::from_ms(report.from_ms());
+                DataLoss::new(LossCause::DamagedJournal, from, to, shards)
             }
             Some(number) => {
                 let ShardId(shard) = self.shard(number)?;
                 // A shard that does not know the edge was restored to a time before the edge began.
                 let known =
                     metadata.losses.all().iter().filter(|loss| loss.shards.contains(&shard));
-                let from_ms = report.from_ms.or(known.map(|loss| loss.from_ms).min());
-                DataLoss::new(LossCause::MissingBatches, from_ms.unwrap_or(0), to_ms, [shard])
+                let reported = report.from_ms.map(Timestamp::from_ms);
+                let from = reported.or(known.map(|loss| loss.from).min()).unwrap_or_default();
+                DataLoss::new(LossCause::MissingBatches, from, to, [shard])
             }
         };
         loss.edges.extend(metadata.edges.get(&edge.to_string()).map(|edge| edge.name.to_string()));
@@ -270,6 +273,10 @@ impl Cluster {
     }
 }
 
-fn is_from_the_future(message: &ProducerMessage, now_ms: i64) -> bool {
-    message.watermark_ms() > Some(now_ms + MAX_WATERMARK_LEAD_MS)
+fn is_from_the_future(message: &ProducerMessage, now: Timestamp) -> bool {
+    watermark_of(message) > Some(now + MAX_WATERMARK_LEAD)
+}
+
+fn watermark_of(message: &ProducerMessage) -> Option<Timestamp> {
+    message.watermark_ms().map(Timestamp::from_ms)
 }

@@ -1,13 +1,14 @@
 //! What the heartbeats say about the health of a core, for the status and the metrics.
 
 use tributary_proto::link::{Latencies, SlowCause};
+use tributary_time::Millis;
 
 use crate::node::raft_node::RaftNode;
 
 #[derive(Clone, Copy, Debug)]
 pub struct CoreCondition {
     /// How far the core's clock is ahead of the cluster time.
-    pub clock_offset_ms: i64,
+    pub clock_offset: Millis,
     /// The core's recent disk, CPU and network latencies. A core of release 0.1.0 reports none, and
     /// neither does a core that is alone.
     pub latencies: Option<Latencies>,
@@ -21,11 +22,11 @@ impl RaftNode {
     /// The health of a core according to the heartbeats. It is `None` unless the core is this one,
     /// or responds to heartbeats.
     pub(crate) fn condition_of(&self, core: u64) -> Option<CoreCondition> {
-        let clock_offset_ms = self.clock_offset_ms(core)?;
+        let clock_offset = self.clock_offset(core)?;
         if core == self.id {
             let slowness = self.slowness.lock();
             return Some(CoreCondition {
-                clock_offset_ms,
+                clock_offset,
                 latencies: (!self.is_alone()).then(|| slowness.latencies()),
                 slow_cause: slowness.cause(),
                 is_reverted: self.progress.is_reverted(),
@@ -33,7 +34,7 @@ impl RaftNode {
         }
         let report = self.peer_report(core)?;
         Some(CoreCondition {
-            clock_offset_ms,
+            clock_offset,
             latencies: report.latencies,
             slow_cause: report.slow_cause,
             is_reverted: report.is_reverted,

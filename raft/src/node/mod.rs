@@ -8,7 +8,7 @@
 mod cluster_time;
 pub(crate) mod core_condition;
 pub(crate) mod core_links;
-mod deletion_clock;
+pub(crate) mod deletion_clock;
 mod isolation;
 mod link_health;
 pub(crate) mod node_file;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tributary_proto::link::{HeartbeatResponse, Latencies, SlowCause};
+use tributary_time::{Millis, Timestamp};
 
 #[derive(Clone, Copy)]
 pub(crate) struct PeerReport {
@@ -11,9 +12,9 @@ pub(crate) struct PeerReport {
     pub(crate) at: Instant,
     /// When the heartbeat was sent. The core has read its clocks in between.
     asked_at: Instant,
-    clock_ms: i64,
-    cluster_ms: Option<i64>,
-    pub(crate) deletion_ms: Option<i64>,
+    clock: Timestamp,
+    cluster_time: Option<Timestamp>,
+    pub(crate) deletion_time: Option<Timestamp>,
     pub(crate) latencies: Option<Latencies>,
     pub(crate) slow_cause: SlowCause,
     pub(crate) is_cut_off: bool,
@@ -27,9 +28,9 @@ impl PeerReport {
         PeerReport {
             at: Instant::now(),
             asked_at,
-            clock_ms: answer.now_ms,
-            cluster_ms: answer.cluster_ms,
-            deletion_ms: answer.deletion_ms,
+            clock: Timestamp::from_ms(answer.now_ms),
+            cluster_time: answer.cluster_ms.map(Timestamp::from_ms),
+            deletion_time: answer.deletion_ms.map(Timestamp::from_ms),
             latencies: answer.latencies,
             slow_cause: answer.slow_cause(),
             is_cut_off: answer.is_cut_off,
@@ -39,19 +40,19 @@ impl PeerReport {
         }
     }
 
-    /// Of the times that the core's clock may show now, the one that is nearest to `time_ms`. So a
+    /// Of the times that the core's clock may show now, the one that is nearest to `time`. So a
     /// response that was delayed does not look like a wrong clock.
-    pub(crate) fn clock_near(&self, time_ms: i64) -> i64 {
-        let earliest_ms = later(self.clock_ms, self.at.elapsed());
-        time_ms.max(earliest_ms).min(later(self.clock_ms, self.asked_at.elapsed()))
+    pub(crate) fn clock_near(&self, time: Timestamp) -> Timestamp {
+        let earliest = later(self.clock, self.at.elapsed());
+        time.max(earliest).min(later(self.clock, self.asked_at.elapsed()))
     }
 
     /// The cluster time as the core sees it now, if it has learnt one.
-    pub(crate) fn cluster_ms_now(&self) -> Option<i64> {
-        Some(later(self.cluster_ms?, self.at.elapsed()))
+    pub(crate) fn cluster_time_now(&self) -> Option<Timestamp> {
+        Some(later(self.cluster_time?, self.at.elapsed()))
     }
 }
 
-fn later(time_ms: i64, by: Duration) -> i64 {
-    time_ms.saturating_add(by.as_millis() as i64)
+fn later(time: Timestamp, by: Duration) -> Timestamp {
+    time.saturating_add(Millis::from_duration(by))
 }

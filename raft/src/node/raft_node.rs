@@ -17,7 +17,7 @@ use tributary_runtime::{Clock, ClusterClock};
 
 use crate::error::ReplicationError;
 use crate::node::core_links::CoreLinks;
-use crate::node::deletion_clock::DeletionClock;
+use crate::node::deletion_clock::{DeletionClock, DeletionTime};
 use crate::node::isolation::Isolation;
 use crate::node::node_file::NodeFile;
 use crate::node::options::CoreOptions;
@@ -329,17 +329,17 @@ impl RaftNode {
     }
 
     /// The time by which data may be deleted. It is `None` while the clocks do not agree.
-    pub(crate) fn deletion_ms(&self) -> Option<i64> {
+    pub(crate) fn deletion_time(&self) -> Option<DeletionTime> {
         if !self.agree_on_time() {
             return None;
         }
-        let now_ms = self.clock.now_ms();
+        let now = self.clock.now();
         // This comes first, since the time that has passed counts only until another clock is adopted.
-        self.deletion_clock.advance(now_ms);
-        for vouched_ms in self.reports().iter().filter_map(|report| report.deletion_ms) {
-            self.deletion_clock.trust(vouched_ms.min(now_ms));
+        self.deletion_clock.advance(now);
+        for vouched in self.reports().iter().filter_map(|report| report.deletion_time) {
+            self.deletion_clock.trust(vouched.min(now));
         }
-        self.deletion_clock.advance(now_ms)
+        self.deletion_clock.advance(now)
     }
 
     /// Reports an error in a part of a response that the link cannot check.

@@ -15,6 +15,7 @@ use tributary_link::LinkError;
 use tributary_metadata::Membership;
 use tributary_proto::link::{Heartbeat, HeartbeatResponse, Identify, LedGroup};
 use tributary_runtime::Clock;
+use tributary_time::Timestamp;
 
 use crate::error::ReplicationError;
 use crate::node::peer::{Peer, Traffic};
@@ -161,11 +162,11 @@ impl RaftGroups {
                 .map(follow)
                 .collect::<Result<Vec<i32>, ReplicationError>>()?,
             membership: if is_newer { membership.encode() } else { Bytes::new() },
-            now_ms: node.clock.own_ms(),
+            now_ms: node.clock.own().as_ms(),
             is_low_on_space: node.is_low_on_space(node.id),
             is_stopping: node.is_stopping(),
-            cluster_ms: node.clock.is_set().then(|| node.clock.now_ms()),
-            deletion_ms: node.deletion_clock.trusted_ms(),
+            cluster_ms: node.clock.is_set().then(|| node.clock.now().as_ms()),
+            deletion_ms: node.deletion_clock.trusted().map(Timestamp::as_ms),
             latencies,
             slow_cause,
             is_cut_off: !node.reaches_half_of_cores() || node.has_unreliable_network(),

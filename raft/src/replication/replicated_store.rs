@@ -15,6 +15,7 @@ use tributary_proto::ShardId;
 use tributary_proto::link::Levels;
 use tributary_runtime::{Clock, ClusterClock, Shutdown, TaskGroup};
 use tributary_store::{Options, ReplicaState, Store, StoreHandle};
+use tributary_time::NanoTimestamp;
 use tributary_wal::streams::{StreamError, StreamsHandle};
 
 use crate::adapter::local_replica::LocalReplica;
@@ -46,8 +47,8 @@ pub struct ReplicatedStore {
 struct UnusedClock;
 
 impl Clock for UnusedClock {
-    fn now_ns(&self) -> u64 {
-        0
+    fn now_ns(&self) -> NanoTimestamp {
+        NanoTimestamp::default()
     }
 }
 

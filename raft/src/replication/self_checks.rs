@@ -6,8 +6,9 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 use tributary_disk::Disk;
 use tributary_proto::link::SlowCause;
-use tributary_runtime::{Clock, DAY_MS, MAX_CLOCK_OFFSET_MS};
+use tributary_runtime::{Clock, MAX_CLOCK_OFFSET};
 use tributary_store::StoreHandle;
+use tributary_time::Millis;
 
 use crate::node::slowness::Waits;
 use crate::replication::heartbeats::HEARTBEAT_INTERVAL;
@@ -21,7 +22,7 @@ const CPU_PROBE: Duration = Duration::from_millis(200);
 const MARK_EVERY: Duration = Duration::from_secs(5);
 /// The deletion clock of a cluster that has none yet begins at most this long after the last day
 /// with data. The cluster may have been stopped for a week.
-const MAX_FIRST_LEAD_MS: i64 = 7 * DAY_MS;
+const MAX_FIRST_LEAD: Millis = Millis::from_days(7);
 
 impl RaftGroups {
     /// Runs the loops that watch this core's speed, clocks and progress mark. It never returns.
@@ -100,17 +101,17 @@ impl RaftGroups {
         let mut was_wrong = false;
         self.ready().await;
         loop {
-            if node.deletion_ms().is_none() && node.agree_on_time() {
+            if node.deletion_time().is_none() && node.agree_on_time() {
                 self.start_deletion_clock(store);
             }
             if let Err(error) = node.deletion_clock.save(disk).await {
                 debug!(%error, "the deletion clock cannot be saved; will retry");
             }
-            let offset_ms = node.clock_offset_ms(node.id).unwrap_or(0);
-            let is_wrong = offset_ms.unsigned_abs() > MAX_CLOCK_OFFSET_MS;
+            let offset = node.clock_offset(node.id).unwrap_or(Millis::ZERO);
+            let is_wrong = offset.abs() > MAX_CLOCK_OFFSET;
             match (was_wrong, is_wrong) {
                 (false, true) => warn!(
-                    offset_seconds = offset_ms / 1000,
+                    offset_seconds = offset.as_secs(),
                     "this machine's clock is wrong, so the core uses the cluster time: check its time synchronisation"
                 ),
                 (true, false) => info!("this machine's clock is right again"),
@@ -127,10 +128,10 @@ impl RaftGroups {
         if !self.leads_metadata() || self.node.membership().is_being_restored() {
             return;
         }
-        let now_ms = self.node.clock.now_ms();
+        let now = self.node.clock.now();
         // The current day does not count: the core's own samples always have the time of its clock.
-        let latest_ms = store.views().iter().filter_map(|view| view.latest_before(now_ms)).max();
-        let limit_ms = latest_ms.map_or(now_ms, |latest_ms| latest_ms + MAX_FIRST_LEAD_MS);
-        self.node.deletion_clock.trust(now_ms.min(limit_ms));
+        let latest = store.views().iter().filter_map(|view| view.latest_before(now)).max();
+        let limit = latest.map_or(now, |latest| latest + MAX_FIRST_LEAD);
+        self.node.deletion_clock.trust(now.min(limit));
     }
 }

@@ -7,6 +7,7 @@ use madsim::rand::{Rng, thread_rng};
 use tokio::time::{Instant, sleep, timeout};
 use tributary_edge::TraceResponse;
 use tributary_receivers::IngestError;
+use tributary_time::{Millis, Timestamp};
 
 use super::{ClientBehavior, Clients, MARGIN};
 use crate::cluster::{GRACE, RunningEdge};
@@ -30,7 +31,7 @@ pub(crate) struct Exporter {
 struct FirstAttempt {
     at: Instant,
     /// The simulated time at which the process of that edge started.
-    life_began_ms: i64,
+    life_began: Timestamp,
 }
 
 impl Exporter {
@@ -105,9 +106,9 @@ impl Exporter {
         for round in 0.. {
             if let Some(life) = clients.life(self.edge) {
                 let at = Instant::now();
-                let life_began_ms = life.began_ms;
+                let life_began = life.began;
                 if self.first.get().is_none() {
-                    self.first.set(Some(FirstAttempt { at, life_began_ms }));
+                    self.first.set(Some(FirstAttempt { at, life_began }));
                 }
                 if self.round(clients, &life, round).await? {
                     return Ok(true);
@@ -208,11 +209,11 @@ impl Exporter {
             if self.is_forgettable.get() || clients.is_damaged(self.edge) { None } else { first };
         invariants::same_answer_again(self.number, &possible, known, response)?;
         let edge = &clients.edges[self.edge];
-        let began_ms = self.first.get().map_or(life.began_ms, |first| first.life_began_ms);
+        let began = self.first.get().map_or(life.began, |first| first.life_began);
         let at = AckedAt {
             producer: life.producer,
-            furthest_ms: edge.clock.furthest_ms_since(began_ms),
-            grace_ms: GRACE.as_millis() as i64,
+            furthest: edge.clock.furthest_since(began),
+            grace: Millis::from_duration(GRACE),
             known: &clients.observed.known(life.producer),
         };
         clients.oracle.borrow_mut().acked(sending, response, &at);

@@ -63,7 +63,7 @@ impl AdminPorts {
                     name.into(),
                     Vec::new(),
                     ca,
-                    SystemClock.now_ms(),
+                    SystemClock.now(),
                 )
                 .await?;
             }

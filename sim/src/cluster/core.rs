@@ -14,6 +14,7 @@ use tributary_model::{Duration, Tenant};
 use tributary_proto::link::Levels;
 use tributary_raft::{CoreOptions, MembershipError};
 use tributary_runtime::{Clock, Shutdown};
+use tributary_time::Millis;
 
 use super::admin_ports::AdminPorts;
 use super::machine::{Machine, StartedAgain};
@@ -73,7 +74,7 @@ impl CoreNode {
         let setup = Arc::new(CoreSetup {
             surroundings,
             config,
-            clock: SteppingClock::new(0),
+            clock: SteppingClock::new(Millis::ZERO),
             voted: Default::default(),
             appended: Default::default(),
         });
@@ -167,14 +168,14 @@ impl CoreSetup {
         {
             let target =
                 RestoreTarget::Cluster { backup: Some(source), takes_over: config.takes_over };
-            let restore = Restore { source, until_ms: None, accepts_loss: false, target };
-            ca = match restore.prepare(&disk, self.clock.now_ms()).await {
+            let restore = Restore { source, until: None, accepts_loss: false, target };
+            ca = match restore.prepare(&disk, self.clock.now()).await {
                 // Tables are also missing if the cores were lost before their first upload.
                 Err(BackupError::Incomplete { gaps })
                     if self.has_lost_objects() || matches!(gaps[..], [Gap::Tables { .. }]) =>
                 {
                     let accepting = Restore { accepts_loss: true, ..restore };
-                    accepting.prepare(&disk, self.clock.now_ms()).await?
+                    accepting.prepare(&disk, self.clock.now()).await?
                 }
                 prepared => prepared?,
             };

@@ -9,11 +9,11 @@ use tributary_access::{Fingerprint, new_secret};
 use tributary_admin_proto::{CreateTokenRequest, StatusResponse, TokenInfo};
 use tributary_core::CoreHandle;
 use tributary_identity::JoinToken;
-use tributary_runtime::DAY_MS;
+use tributary_time::Millis;
 
 use super::core::CoreNode;
 use super::surroundings::Surroundings;
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::plan::Plan;
 use crate::random::{any_of, between};
 use crate::trace::Trace;
@@ -193,7 +193,7 @@ pub(crate) fn named_token(name: &str) -> TokenInfo {
         location: name.into(),
         hosts: vec![name.into()],
         uses_left: 1,
-        expires_ms: now_ms() + DAY_MS,
+        expires_ms: (now() + Millis::DAY).as_ms(),
         ..TokenInfo::default()
     }
 }

@@ -25,6 +25,7 @@ use tributary_proto::ProducerId;
 use tributary_proto::node::CoreAddress;
 use tributary_receivers::{Consumer, ExportRequest};
 use tributary_runtime::{Clock, Shutdown};
+use tributary_time::{Millis, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::admin_ports::AdminPorts;
@@ -74,7 +75,7 @@ pub(crate) struct RunningEdge {
     pub(crate) link: Arc<Link>,
     pub(crate) producer: ProducerId,
     /// The simulated time at which the process started. Its producer has sent no watermark before.
-    pub(crate) began_ms: i64,
+    pub(crate) began: Timestamp,
 }
 
 /// The setup that all processes of one edge share.
@@ -99,7 +100,7 @@ impl EdgeNode {
         token: JoinToken,
         cores: &Cores,
     ) -> Self {
-        let clock = SteppingClock::new(thread_rng().gen_range(-2_000..=2_000));
+        let clock = SteppingClock::new(Millis::from_ms(thread_rng().gen_range(-2_000..=2_000)));
         let surroundings = cores.surroundings.clone();
         let disk = SimDisk::new(surroundings.plan.bug);
         let destination = Arc::<SimDestination>::default();
@@ -169,7 +170,7 @@ impl EdgeSetup {
         let fresh = BootIdentity::random();
         let access = options.access.clone();
         let boot = fresh.boot;
-        let began_ms = clock::now_ms();
+        let began = clock::now();
         let region = self.region.into();
         let clock: Arc<dyn Clock> = Arc::new(self.clock.clone());
         let shards =
@@ -228,7 +229,7 @@ impl EdgeSetup {
             copy,
             link: link.clone(),
             producer,
-            began_ms,
+            began,
         });
         let found = |cores: &[CoreAddress]| link.set_addresses(self.link_addresses(cores));
         let joined = admin.addresses();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use madsim::runtime::Handle;
 use tokio::time::sleep;
 use tributary_disk::memory::MemoryDisk;
-use tributary_runtime::DAY_MS;
+use tributary_time::Millis;
 
 use super::core::CoreNode;
 use super::cores::Cores;
@@ -65,8 +65,14 @@ impl LastingFault {
             3 => LastingFault::SlowDisk { longest_ms: one_of([1_000, 4_000, 4_000, 8_000]) },
             4 => LastingFault::SlowProcess,
             _ => {
-                let size_ms = one_of([5_000, 300_000, 3_000_000, DAY_MS, 30 * 365 * DAY_MS]);
-                LastingFault::WrongClock { offset_ms: one_of([-1, 1]) * size_ms }
+                let size = one_of([
+                    Millis::from_secs(5),
+                    Millis::from_mins(5),
+                    Millis::from_mins(50),
+                    Millis::DAY,
+                    Millis::from_days(30 * 365),
+                ]);
+                LastingFault::WrongClock { offset_ms: one_of([-1, 1]) * size.as_ms() }
             }
         }
     }
@@ -102,7 +108,9 @@ impl LastingFault {
                 Handle::current().resume(machine.node);
                 sleep(Duration::from_millis(100)).await;
             },
-            LastingFault::WrongClock { offset_ms } => setup.clock.step_to(offset_ms),
+            LastingFault::WrongClock { offset_ms } => {
+                setup.clock.step_to(Millis::from_ms(offset_ms));
+            }
         }
         std::future::pending::<()>().await;
     }
@@ -133,7 +141,7 @@ impl Cores {
         self.surroundings.network.lossy.lock().clear();
         *machine.disk.slowness_ms.lock() = 0;
         Handle::current().resume(machine.node);
-        setup.clock.step_to(0);
+        setup.clock.step_to(Millis::ZERO);
     }
 
     /// Starts a core from an earlier state of its disk.

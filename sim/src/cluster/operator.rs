@@ -9,7 +9,7 @@ use tributary_metadata::DataLoss;
 
 use super::core::CoreNode;
 use super::cores::Cores;
-use crate::clock::now_ms;
+use crate::clock::now;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -31,7 +31,7 @@ impl Cores {
 
     /// Waits until the bucket has all that the shards have now.
     pub(crate) async fn await_backup(&self) {
-        let now_ms = now_ms();
+        let now_ms = now().as_ms();
         self.backup_status(|backup| {
             backup.complete_ms > Some(now_ms) && backup.pending_shards == 0
         })

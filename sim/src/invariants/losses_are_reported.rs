@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 
 use tributary_metadata::{DataLoss, LossCause};
 use tributary_proto::ShardId;
+use tributary_time::{Millis, Timestamp};
 
 use super::{Violation, violated};
 use crate::cluster::DestructiveFaults;
@@ -19,7 +20,7 @@ pub(crate) struct AllowedLosses {
     losses: Vec<DataLoss>,
     /// The largest error of any edge's clock. The periods of losses come from these clocks, so they
     /// are widened by this much.
-    clock_error_ms: i64,
+    clock_error: Millis,
 }
 
 impl AllowedLosses {
@@ -27,11 +28,11 @@ impl AllowedLosses {
         regions: impl Iterator<Item = &'static str>,
         destructive_faults: &DestructiveFaults,
         mut losses: Vec<DataLoss>,
-        clock_error_ms: i64,
+        clock_error: Millis,
     ) -> Result<Self, Violation> {
         // A restore of a shard without tables cannot know that the edges still have everything.
         let is_precaution = |loss: &DataLoss| {
-            loss.from_ms == 0 && loss.causes.iter().eq(&[LossCause::IncompleteBackup])
+            loss.from == Timestamp::EPOCH && loss.causes.iter().eq(&[LossCause::IncompleteBackup])
         };
         if !destructive_faults.may_lack_batches() {
             losses.retain(|loss| !is_precaution(loss));
@@ -43,7 +44,7 @@ impl AllowedLosses {
         } else if endangered.is_empty() {
             return violated("no loss is reported without a cause", format!("{losses:?}"));
         }
-        Ok(AllowedLosses { regions: endangered, losses, clock_error_ms })
+        Ok(AllowedLosses { regions: endangered, losses, clock_error })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -56,11 +57,11 @@ impl AllowedLosses {
     }
 
     /// Whether a reported loss overlaps this period in this shard. With `None`, any shard will do.
-    fn covers(&self, shard: Option<ShardId>, period_ms: &RangeInclusive<i64>) -> bool {
-        let from_ms = period_ms.start() - self.clock_error_ms;
-        let to_ms = period_ms.end() + self.clock_error_ms;
+    fn covers(&self, shard: Option<ShardId>, period: &RangeInclusive<Timestamp>) -> bool {
+        let from = *period.start() - self.clock_error;
+        let to = *period.end() + self.clock_error;
         self.losses.iter().any(|loss| {
-            loss.overlaps(from_ms, to_ms)
+            loss.overlaps(from, to)
                 && shard.is_none_or(|ShardId(shard)| loss.shards.contains(&shard))
         })
     }
@@ -73,8 +74,8 @@ pub(crate) fn losses_are_reported(
     oracle: &Oracle,
     allowed_losses: &AllowedLosses,
 ) -> Result<(), Violation> {
-    let due = oracle.acked_tally(|region, shard, period_ms| {
-        allowed_losses.is_intact(region) || !allowed_losses.covers(shard, &period_ms)
+    let due = oracle.acked_tally(|region, shard, period| {
+        allowed_losses.is_intact(region) || !allowed_losses.covers(shard, &period)
     });
     match held.falls_short_of(&due) {
         None => Ok(()),

@@ -10,10 +10,11 @@ use tributary_model::BatchDecoder;
 use tributary_proto::{
     Ack, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Timeline,
 };
+use tributary_time::Timestamp;
 
 use super::shards::{closed_stays_closed, never_forked};
 use super::{RaftHistory, RemoteStore, SimAlertmanager, Violation, protocol_is_kept};
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::cluster::DestructiveFaults;
 use crate::oracle::{HeldMetrics, Tally, tally_of};
 use crate::trace::Trace;
@@ -63,7 +64,7 @@ pub(crate) struct Exchange<'a> {
 struct Inner {
     promises: BTreeMap<(ProducerId, ShardId), Promise>,
     counted: BTreeSet<(ShardId, ProducerId, Seq)>,
-    last_progress_ms: i64,
+    last_progress: Timestamp,
     /// The content of the batches that each shard has acknowledged.
     acked: BTreeMap<ShardId, (Tally, HeldMetrics)>,
     /// The labels of the acknowledged batches, to which later ones may refer.
@@ -146,8 +147,8 @@ impl Observed {
 
     /// The last time at which a shard has made progress: it has acknowledged a batch of a producer
     /// that was not the same as the one before.
-    pub(crate) fn last_progress_ms(&self) -> i64 {
-        self.inner.lock().last_progress_ms
+    pub(crate) fn last_progress(&self) -> Timestamp {
+        self.inner.lock().last_progress
     }
 
     pub(crate) fn report(&self, violation: Violation) {
@@ -179,7 +180,7 @@ impl Inner {
             promise.last_batch = seq.0;
         }
         if is_latest && std::mem::replace(&mut promise.latest_answered, seq.0) != seq.0 {
-            self.last_progress_ms = now_ms();
+            self.last_progress = now();
         }
         if self.counted.insert((shard, producer, *seq)) {
             let content = self.decoder.decode(payload);

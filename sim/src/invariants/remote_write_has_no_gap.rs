@@ -18,10 +18,11 @@ use tributary_query::parse_selector;
 use tributary_receivers::WriteFormat;
 use tributary_rules::{RemoteWriteClient, RemoteWriteTarget};
 use tributary_runtime::{Cause, Outcome};
+use tributary_time::Timestamp;
 
 use super::rules_run_once::clock_samples;
 use super::{Violation, violated};
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::random::{one_in, pause};
 
 /// How long the last samples may take after the faults.
@@ -30,7 +31,7 @@ const BOUND: Duration = Duration::from_secs(120);
 /// A simulated remote write server. It keeps the values of the recorded series `clock` by their
 /// times.
 #[derive(Clone, Default)]
-pub(crate) struct RemoteStore(Arc<Mutex<BTreeMap<i64, f64>>>);
+pub(crate) struct RemoteStore(Arc<Mutex<BTreeMap<Timestamp, f64>>>);
 
 impl RemoteStore {
     pub(crate) fn target(&self) -> RemoteWriteTarget {
@@ -46,7 +47,7 @@ impl RemoteStore {
         }
     }
 
-    fn last_ms(&self) -> Option<i64> {
+    fn last_time(&self) -> Option<Timestamp> {
         self.0.lock().keys().next_back().copied()
     }
 }
@@ -59,7 +60,7 @@ impl RemoteWriteClient for RemoteStore {
             return Outcome::unavailable(Cause::Connection, "the request is lost");
         }
         let samples = samples_of(&body);
-        if samples.iter().any(|(time_ms, _)| Some(*time_ms) <= self.last_ms()) {
+        if samples.iter().any(|(time, _)| Some(*time) <= self.last_time()) {
             return Outcome::Rejected { reason: "out of order sample".into() };
         }
         self.0.lock().extend(samples);
@@ -73,32 +74,32 @@ impl RemoteWriteClient for RemoteStore {
 
 pub(crate) async fn remote_write_has_no_gap(
     store: &RemoteStore,
-    period_ms: RangeInclusive<i64>,
+    period: RangeInclusive<Timestamp>,
 ) -> Result<(), Violation> {
     let began = Instant::now();
-    while store.last_ms() < Some(*period_ms.end()) && began.elapsed() < BOUND {
+    while store.last_time() < Some(*period.end()) && began.elapsed() < BOUND {
         sleep(Duration::from_secs(1)).await;
     }
     let stored = store.0.lock();
-    match clock_samples(&period_ms).find(|(time_ms, value)| stored.get(time_ms) != Some(value)) {
+    match clock_samples(&period).find(|(time, value)| stored.get(time) != Some(value)) {
         None => Ok(()),
         Some(sample) => violated("remote write has no gap", format!("{sample:?} is missing")),
     }
 }
 
-fn samples_of(body: &Bytes) -> Vec<(i64, f64)> {
+fn samples_of(body: &Bytes) -> Vec<(Timestamp, f64)> {
     const VALID: &str = "cores send valid requests";
     let account = Access::default().account(&Tenant::default());
     let format = WriteFormat { is_version_2: true, is_zstd: false };
     let bytes = decompress(format, body, &mut ()).expect(VALID);
     let message = WriteMessage::new(format, &bytes, &mut ()).expect(VALID);
     let decoder = Decoder {
-        checks: SeriesChecks::new(&account, &Limits::default(), now_ms(), Duration::MAX),
+        checks: SeriesChecks::new(&account, &Limits::default(), now(), Duration::MAX),
         ha_labels: &Default::default(),
         verdicts: &Default::default(),
         external: &Default::default(),
     };
     let request = decoder.decode(&message, &mut ()).expect(VALID).samples;
     let points = request.rows().flat_map(|row| row.points);
-    points.map(|(time_ms, value)| (*time_ms, value.float())).collect()
+    points.map(|(time, value)| (*time, value.float())).collect()
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -18,9 +18,10 @@ use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_rules::{AlertmanagerClient, AlertmanagerTarget};
 use tributary_runtime::{Cause, Outcome};
+use tributary_time::{Millis, Timestamp};
 
 use super::{Violation, violated};
-use crate::clock::now_ms;
+use crate::clock::now;
 
 const NAME: &str = "rules are evaluated once";
 
@@ -30,9 +31,9 @@ pub(crate) const RULES: &str = "groups:
 - { name: second, interval: 2s, rules: [{ record: copy, expr: clock }, { alert: Tide, expr: copy % 20 < 14, for: 6s }] }
 - { name: first, interval: 2s, rules: [{ record: clock, expr: vector(time()) }] }";
 const TIDE: &str = "Tide";
-const INTERVAL_MS: i64 = 2_000;
-const PERIOD_MS: i64 = 20_000;
-const FIRING_MS: std::ops::Range<i64> = 6_000..14_000;
+const INTERVAL: Millis = Millis::from_secs(2);
+const PERIOD: Millis = Millis::from_secs(20);
+const FIRING: Range<Millis> = Millis::from_secs(6)..Millis::from_secs(14);
 /// The Alertmanager loses its response whenever it has received a multiple of this many alerts.
 const LOSES_RESPONSE_EVERY: usize = 3;
 
@@ -42,8 +43,8 @@ pub(crate) struct SimAlertmanager(Arc<Mutex<Vec<ReceivedAlert>>>);
 
 struct ReceivedAlert {
     name: String,
-    starts_ms: i64,
-    ends_ms: i64,
+    starts: Timestamp,
+    ends: Timestamp,
     is_resolved: bool,
 }
 
@@ -52,7 +53,7 @@ impl SimAlertmanager {
     pub(crate) fn is_firing(&self, name: &str) -> bool {
         let received = self.0.lock();
         let latest = received.iter().rfind(|alert| alert.name == name);
-        latest.is_some_and(|alert| (alert.starts_ms..alert.ends_ms).contains(&now_ms()))
+        latest.is_some_and(|alert| (alert.starts..alert.ends).contains(&now()))
     }
 
     pub(crate) fn has_received(&self, name: &str) -> bool {
@@ -60,9 +61,9 @@ impl SimAlertmanager {
     }
 
     /// Whether an alert of `RULES` was received that began in the period before a time, or later.
-    pub(crate) fn has_tide_near(&self, time_ms: i64) -> bool {
+    pub(crate) fn has_tide_near(&self, time: Timestamp) -> bool {
         let received = self.0.lock();
-        received.iter().any(|alert| alert.name == TIDE && alert.starts_ms > time_ms - PERIOD_MS)
+        received.iter().any(|alert| alert.name == TIDE && alert.starts > time - PERIOD)
     }
 
     pub(crate) fn target(&self) -> AlertmanagerTarget {
@@ -92,13 +93,13 @@ impl AlertmanagerClient for SimAlertmanager {
         }
         let mut received = self.0.lock();
         for alert in serde_json::from_slice::<Vec<Value>>(&body).expect("a list of alerts") {
-            let time_ms =
+            let time =
                 |field: &str| alert[field].as_str().and_then(rfc3339::parse).expect("a time");
-            let starts_ms = time_ms("startsAt");
-            let ends_ms = time_ms("endsAt");
+            let starts = time("startsAt");
+            let ends = time("endsAt");
             let name = alert["labels"]["alertname"].as_str().expect("a name").to_owned();
-            let is_resolved = ends_ms <= now_ms();
-            received.push(ReceivedAlert { name, starts_ms, ends_ms, is_resolved });
+            let is_resolved = ends <= now();
+            received.push(ReceivedAlert { name, starts, ends, is_resolved });
         }
         if received.len().is_multiple_of(LOSES_RESPONSE_EVERY) {
             Outcome::unavailable(Cause::Connection, "the response is lost")
@@ -110,10 +111,11 @@ impl AlertmanagerClient for SimAlertmanager {
 
 /// The samples that the rule `clock` records after the beginning of a period.
 pub(super) fn clock_samples(
-    period_ms: &RangeInclusive<i64>,
-) -> impl Iterator<Item = (i64, f64)> + use<> {
-    let steps = period_ms.start() / INTERVAL_MS + 1..=period_ms.end() / INTERVAL_MS;
-    steps.map(|step| (step * INTERVAL_MS, (step * INTERVAL_MS / 1000) as f64))
+    period: &RangeInclusive<Timestamp>,
+) -> impl Iterator<Item = (Timestamp, f64)> + use<> {
+    let before = period.start().floor(INTERVAL);
+    let times = (1..=(*period.end() - before) / INTERVAL).map(move |step| before + step * INTERVAL);
+    times.map(|time| (time, time.as_secs() as f64))
 }
 
 /// Checks the recorded samples and the delivered alerts of [`RULES`] in a period. The rules must
@@ -121,20 +123,20 @@ pub(super) fn clock_samples(
 pub(crate) async fn rules_run_once(
     core: CoreHandle,
     delivered: SimAlertmanager,
-    period_ms: RangeInclusive<i64>,
+    period: RangeInclusive<Timestamp>,
 ) -> Result<(), Violation> {
-    let clock = clock_samples(&period_ms);
-    let firing = clock_samples(&period_ms)
-        .filter(|(time_ms, _)| FIRING_MS.contains(&(time_ms % PERIOD_MS)))
-        .map(|(time_ms, _)| (time_ms, 1.0));
-    let (from_ms, to_ms) = period_ms.into_inner();
+    let clock = clock_samples(&period);
+    let firing = clock_samples(&period)
+        .filter(|(time, _)| FIRING.contains(&time.offset_in(PERIOD)))
+        .map(|(time, _)| (time, 1.0));
+    let (from, to) = period.into_inner();
     for (selector, expected) in
         [("copy", clock.collect::<Vec<_>>()), ("ALERTS{alertstate='firing'}", firing.collect())]
     {
         let matchers = parse_selector(selector).expect("valid");
         let found = match core
             .series
-            .select(&Selection { tenant: Tenant::system(), matchers, start: from_ms, end: to_ms })
+            .select(&Selection { tenant: Tenant::system(), matchers, start: from, end: to })
             .await
         {
             Ok(found) => found.series,
@@ -155,23 +157,23 @@ pub(crate) async fn rules_run_once(
     let delivered = delivered.0.lock();
     // The cluster sends alerts of its own, such as the one about a site that is cut off.
     let tides = delivered.iter().filter(|alert| alert.name == TIDE);
-    for ReceivedAlert { starts_ms, ends_ms, is_resolved, .. } in tides {
-        let was_resolved = resolved.insert(*starts_ms, *is_resolved).unwrap_or(false);
-        // A slow rule group leaves out timestamps. The samples rule that out only up to `to_ms`.
-        let due_end_ms = starts_ms + FIRING_MS.end - FIRING_MS.start;
-        let has_its_times = (starts_ms % PERIOD_MS == FIRING_MS.start || *starts_ms > to_ms)
-            && (!is_resolved || *ends_ms == due_end_ms || due_end_ms > to_ms);
-        if *starts_ms > from_ms && (!has_its_times || was_resolved && !is_resolved) {
+    for ReceivedAlert { starts, ends, is_resolved, .. } in tides {
+        let was_resolved = resolved.insert(*starts, *is_resolved).unwrap_or(false);
+        // A slow rule group leaves out timestamps. The samples rule that out only up to `to`.
+        let due_end = *starts + FIRING.end - FIRING.start;
+        let has_its_times = (starts.offset_in(PERIOD) == FIRING.start || *starts > to)
+            && (!is_resolved || *ends == due_end || due_end > to);
+        if *starts > from && (!has_its_times || was_resolved && !is_resolved) {
             return violated(
                 NAME,
                 format!(
-                    "an alert from {starts_ms} to {ends_ms} was sent; resolved before: {was_resolved}"
+                    "an alert from {starts:?} to {ends:?} was sent; resolved before: {was_resolved}"
                 ),
             );
         }
     }
     match resolved.last_key_value() {
-        Some((starts_ms, _)) if *starts_ms > to_ms - PERIOD_MS => Ok(()),
-        last => violated(NAME, format!("the last alert that was sent is {last:?}, at {to_ms}")),
+        Some((starts, _)) if *starts > to - PERIOD => Ok(()),
+        last => violated(NAME, format!("the last alert that was sent is {last:?}, at {to:?}")),
     }
 }

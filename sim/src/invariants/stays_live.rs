@@ -174,8 +174,8 @@ impl Probe<'_> {
         let asked = core.machine.call(|core| async move {
             let engine = Engine::default();
             let tenant = Tenant::default();
-            let now_ms = core.cluster.now_ms();
-            engine.instant(&core.series, &tenant, &query, now_ms, &Params::default()).await
+            let now = core.cluster.now();
+            engine.instant(&core.series, &tenant, &query, now, &Params::default()).await
         });
         let answer = timeout(QUERY_TIMEOUT, asked).await.ok().flatten().ok_or("no response")?;
         let answer = answer.map_err(|error| error.to_string())?;

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_model::{Amount, DeltaSet, Labels, Tenant};
 use tributary_oracle::WindowEnd;
 use tributary_prometheus::SeriesPoints;
+use tributary_time::{NanoTimestamp, Timestamp};
 
 pub(crate) const SAMPLE_METRIC: &str = "work_seconds_total";
 pub(crate) const DELTA_METRIC: &str = "jobs_total";
@@ -27,13 +28,13 @@ pub(crate) type DeltaSums = BTreeMap<(String, WindowEnd), u64>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HeldMetrics {
     /// The bits of each value, by its series and its time.
-    pub(crate) samples: BTreeMap<(Labels, i64), u64>,
+    pub(crate) samples: BTreeMap<(Labels, Timestamp), u64>,
     pub(crate) deltas: DeltaSums,
 }
 
 #[derive(Default)]
 pub(crate) struct MetricsOracle {
-    pub(crate) samples: BTreeMap<(Labels, i64), SentSample>,
+    pub(crate) samples: BTreeMap<(Labels, Timestamp), SentSample>,
     exports: Vec<Export>,
 }
 
@@ -48,7 +49,7 @@ pub(crate) struct SentSample {
 #[derive(Clone, Debug)]
 pub(crate) struct SentDelta {
     pub(crate) queue: String,
-    pub(crate) time_ms: i64,
+    pub(crate) time: Timestamp,
     pub(crate) amount: u64,
 }
 
@@ -73,8 +74,8 @@ impl HeldMetrics {
         for series in content.samples.values() {
             // The edge also stores the metadata of OTLP metrics as series.
             if series.labels.get("job").is_some() {
-                for (time_ms, value) in &series.points {
-                    let key = (series.labels.clone(), *time_ms);
+                for (time, value) in &series.points {
+                    let key = (series.labels.clone(), *time);
                     self.samples.entry(key).or_insert(value.float().to_bits());
                 }
             }
@@ -95,9 +96,9 @@ impl MetricsOracle {
     pub(crate) fn note_samples(&mut self, request: &[SeriesPoints]) {
         let mut seen = BTreeSet::new();
         for (labels, points) in request {
-            for (time_ms, value) in points {
-                if seen.insert((labels, time_ms)) {
-                    let sent = self.samples.entry((labels.clone(), *time_ms)).or_default();
+            for (time, value) in points {
+                if seen.insert((labels, time)) {
+                    let sent = self.samples.entry((labels.clone(), *time)).or_default();
                     sent.values.insert(value.float().to_bits());
                 }
             }
@@ -106,8 +107,8 @@ impl MetricsOracle {
 
     pub(crate) fn samples_acked(&mut self, request: &[SeriesPoints], region: &'static str) {
         for (labels, points) in request {
-            for (time_ms, _) in points {
-                self.samples.entry((labels.clone(), *time_ms)).or_default().acked_by.insert(region);
+            for (time, _) in points {
+                self.samples.entry((labels.clone(), *time)).or_default().acked_by.insert(region);
             }
         }
     }
@@ -171,6 +172,6 @@ impl MetricsOracle {
 
 impl SentDelta {
     fn key(&self) -> (String, WindowEnd) {
-        (self.queue.clone(), WindowEnd::containing(self.time_ms as u64 * 1_000_000))
+        (self.queue.clone(), WindowEnd::containing(NanoTimestamp::from(self.time).as_ns()))
     }
 }

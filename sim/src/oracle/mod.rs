@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use tributary_edge::TraceResponse;
-use tributary_oracle::{Series, WindowEnd};
+use tributary_oracle::{Series, WINDOW_MS, WindowEnd};
 use tributary_proto::{ProducerId, ShardId, Timeline};
 
 mod metrics;
@@ -31,8 +31,12 @@ pub(crate) use tally::{
     CALL_PREFIX, CROWDED, INSTANCE_PREFIX, MODEL_NAME, TOKENS_NAME, Tally, call_name, in_regions,
     tally_of,
 };
+use tributary_time::{Millis, Timestamp};
 
-use crate::clock::now_ms;
+use crate::clock::now;
+
+/// The width of the windows in which the oracle counts.
+pub(crate) const WINDOW: Millis = Millis::from_ms(WINDOW_MS);
 
 #[derive(Default)]
 pub(crate) struct Oracle {
@@ -58,8 +62,8 @@ pub(crate) struct AckedAt<'a> {
     pub(crate) producer: ProducerId,
     /// The highest time that the edge's clock has shown since the start of the first process that
     /// received the request.
-    pub(crate) furthest_ms: i64,
-    pub(crate) grace_ms: i64,
+    pub(crate) furthest: Timestamp,
+    pub(crate) grace: Millis,
     /// The shards that know the producer, with the timelines in which they do.
     pub(crate) known: &'a BTreeMap<ShardId, Timeline>,
 }
@@ -104,15 +108,15 @@ impl Oracle {
             return;
         }
         request.response = Some(response);
-        request.acked_ms = now_ms();
-        if sent.number == 0 && at.furthest_ms < request.marker_window_ms + at.grace_ms {
+        request.acked_at = now();
+        if sent.number == 0 && at.furthest < request.marker_window_end + at.grace {
             request.awaited_in = at.known.values().copied().collect();
         }
         // The completeness time covers a window's spans if the shard knew their producer, and if
         // they were accepted before the producer could have flushed the window. The shard of a
         // span that may overflow is not known.
         for span in &mut request.spans {
-            span.is_covered = at.furthest_ms < WindowEnd::containing(span.end_ns).0 + at.grace_ms
+            span.is_covered = at.furthest < window_end(span.end_ns) + at.grace
                 && at.known.contains_key(&span.shard)
                 && span.series.tenant != CROWDED;
         }
@@ -136,15 +140,14 @@ impl Oracle {
     /// shard if that is known, and the period from their arrival to the end of their window.
     pub(crate) fn acked_tally(
         &self,
-        is_due: impl Fn(&str, Option<ShardId>, RangeInclusive<i64>) -> bool,
+        is_due: impl Fn(&str, Option<ShardId>, RangeInclusive<Timestamp>) -> bool,
     ) -> Tally {
         self.tally(|request, span| {
             let (least, _) = request.may_count(self.fate(request));
             let shard = (span.series.tenant != CROWDED).then_some(span.shard);
-            let period_ms =
-                request.sent_ms..=request.acked_ms.max(WindowEnd::containing(span.end_ns).0);
+            let period = request.sent_at..=request.acked_at.max(window_end(span.end_ns));
             let is_accepted = !span.is_borderline || request.takes_borderline() == Some(true);
-            if is_accepted && is_due(&span.series.region, shard, period_ms) { least } else { 0 }
+            if is_accepted && is_due(&span.series.region, shard, period) { least } else { 0 }
         })
     }
 
@@ -154,11 +157,10 @@ impl Oracle {
     }
 
     /// Returns the counts that a shard must hold once it is complete up to a time.
-    pub(crate) fn covered_tally(&self, shard: ShardId, complete_to_ms: i64) -> Tally {
+    pub(crate) fn covered_tally(&self, shard: ShardId, complete_to: Timestamp) -> Tally {
         self.tally(|_, span| {
-            let is_covered = span.is_covered
-                && span.shard == shard
-                && WindowEnd::containing(span.end_ns).0 <= complete_to_ms;
+            let is_covered =
+                span.is_covered && span.shard == shard && window_end(span.end_ns) <= complete_to;
             u64::from(is_covered)
         })
     }
@@ -187,8 +189,8 @@ impl Oracle {
             let fate = self.fate(request);
             let (least, most) = request.may_count(fate);
             let tries = request.tries.len();
-            let window_ms = request.marker_window_ms;
-            Marker { request, series: &request.marker, window_ms, fate, tries, least, most }
+            let window_end = request.marker_window_end;
+            Marker { request, series: &request.marker, window_end, fate, tries, least, most }
         })
     }
 
@@ -227,7 +229,7 @@ pub(crate) struct Marker<'a> {
     request: &'a Request,
     pub(crate) series: &'a Arc<Series>,
     /// The end of the marker's window.
-    pub(crate) window_ms: i64,
+    pub(crate) window_end: Timestamp,
     pub(crate) fate: Fate,
     /// The number of attempts to send the request.
     pub(crate) tries: usize,
@@ -239,7 +241,12 @@ pub(crate) struct Marker<'a> {
 
 impl Marker<'_> {
     /// Whether all shards have been waiting for this span since a time, in these timelines.
-    pub(crate) fn is_awaited(&self, timelines: &[Timeline], since_ms: i64) -> bool {
-        self.request.awaited_in == timelines && self.request.acked_ms <= since_ms
+    pub(crate) fn is_awaited(&self, timelines: &[Timeline], since: Timestamp) -> bool {
+        self.request.awaited_in == timelines && self.request.acked_at <= since
     }
+}
+
+/// The end of the window in which a span with this end counts.
+fn window_end(end_ns: u64) -> Timestamp {
+    Timestamp::from_ms(WindowEnd::containing(end_ns).0)
 }

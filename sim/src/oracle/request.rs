@@ -5,23 +5,25 @@ use std::iter::repeat_n;
 use std::sync::Arc;
 
 use tributary_edge::TraceResponse;
-use tributary_oracle::{Series, WindowEnd};
+use tributary_oracle::Series;
 use tributary_proto::{ProducerId, ShardId, Timeline};
+use tributary_time::Timestamp;
 
 use super::sent::SentRequest;
 use super::span::Limits;
 use super::tally::series_of;
-use crate::clock::now_ms;
+use super::window_end;
+use crate::clock::now;
 
 pub(crate) struct Request {
     pub(super) spans: Vec<Expected>,
     /// The group that only this request has a span in.
     pub(super) marker: Arc<Series>,
-    pub(super) marker_window_ms: i64,
+    pub(super) marker_window_end: Timestamp,
     /// The time of the first attempt.
-    pub(super) sent_ms: i64,
-    /// The time of the first acknowledgement. Until then, it equals `sent_ms`.
-    pub(super) acked_ms: i64,
+    pub(super) sent_at: Timestamp,
+    /// The time of the first acknowledgement. Until then, it equals `sent_at`.
+    pub(super) acked_at: Timestamp,
     /// The timelines of the shards that knew the edge's producer when the request was acknowledged.
     /// Empty unless the marker came in time for its window.
     pub(super) awaited_in: Vec<Timeline>,
@@ -97,9 +99,9 @@ impl Request {
         Request {
             borderline: borderline.map(|span| Arc::clone(&span.series)),
             marker: series_of(&sent.tenant, &sent.marker.groups(region)[0].0),
-            marker_window_ms: WindowEnd::containing(sent.marker.end_ns).0,
-            sent_ms: now_ms(),
-            acked_ms: now_ms(),
+            marker_window_end: window_end(sent.marker.end_ns),
+            sent_at: now(),
+            acked_at: now(),
             awaited_in: Vec::new(),
             spans,
             tries: Vec::new(),

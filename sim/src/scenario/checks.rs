@@ -5,15 +5,15 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tributary_backup::Bucket;
 use tributary_model::Tenant;
-use tributary_oracle::WINDOW_MS;
 use tributary_rules::Gap;
 use tributary_store::{StoreHandle, View};
+use tributary_time::{Millis, Timestamp};
 
 use super::world::World;
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::cluster::{CoreNode, EdgeNode, GRACE, RunningEdge};
 use crate::invariants::{self, AllowedLosses, Counted, Healed, RECOVERY, Violation};
-use crate::oracle::{HeldMetrics, Tally, in_regions, tally_of};
+use crate::oracle::{HeldMetrics, Tally, WINDOW, in_regions, tally_of};
 use crate::plan::Fault;
 use crate::random::{between, one_in, pause};
 
@@ -21,7 +21,7 @@ use crate::random::{between, one_in, pause};
 /// replacement of a core.
 const AFTERMATH: Duration = Duration::from_secs(5);
 /// How long after a restore the rules and their alert are checked again, and then for how long.
-const RULES_PERIOD_MS: i64 = 20_000;
+const RULES_PERIOD: Millis = Millis::from_secs(20);
 /// The network latency from which the queries of a rule group can take half of its interval of 2 s.
 const SLOW_RULES_LATENCY: Duration = Duration::from_millis(50);
 /// How long a slow rule group may take to recover. It catches up slowly, and tries that for a
@@ -34,7 +34,7 @@ impl World {
     pub(super) async fn heal(&self) -> Result<(), Violation> {
         self.trace.fault("all faults are over");
         for edge in &self.clients.edges {
-            edge.clock.step_to(0);
+            edge.clock.step_to(Millis::ZERO);
         }
         self.clients.calm_down();
         self.cores.finish_rebuilds().await;
@@ -56,22 +56,21 @@ impl World {
                 self.ask_again(edge).await?;
             }
         }
-        let complete_to_ms = Box::pin(self.check_recovery()).await?;
-        self.check_counts(complete_to_ms).await
+        let complete_to = Box::pin(self.check_recovery()).await?;
+        self.check_counts(complete_to).await
     }
 
     /// Checks that every part works without being restarted. Returns the time up to which all
     /// shards are complete.
-    async fn check_recovery(&self) -> Result<i64, Violation> {
+    async fn check_recovery(&self) -> Result<Timestamp, Violation> {
         self.cores.settle().await;
-        let settled_ms = now_ms();
+        let settled = now();
         invariants::clients_get_through(self.clients.are_done(RECOVERY).await.err().unwrap_or(0))?;
         let lives = [self.life_of(0).await?, self.life_of(1).await?];
         let last = self.clients.oracle.borrow().greatest_tally().windows().pop_last();
-        let complete_to_ms = last.map_or(0, |end| end.0);
+        let complete_to = last.map_or(Timestamp::EPOCH, |end| Timestamp::from_ms(end.0));
         let live = lives.iter().map(|life| life.producer).collect();
-        let healed =
-            Healed { complete_to_ms, live, flushed_at_ms: all_flushed_at_ms(complete_to_ms) };
+        let healed = Healed { complete_to, live, flushed_at: all_flushed_at(complete_to) };
         for core in self.cores.in_use() {
             invariants::heals(&core.handle(), &healed, &self.observed).await?;
         }
@@ -87,14 +86,14 @@ impl World {
         let promised = self.promised.borrow().clone();
         invariants::registries_agree(registries, &promised).await?;
         if self.plan.has(Fault::Rules) {
-            Box::pin(self.check_rules(settled_ms)).await?;
+            Box::pin(self.check_rules(settled)).await?;
         }
         if self.cores.surroundings.backup().is_some()
             && !self.observed.destructive_faults().has_lost_objects
         {
             self.cores.await_backup().await;
         }
-        Ok(complete_to_ms)
+        Ok(complete_to)
     }
 
     /// Restarts an edge while it reaches no core. It has to know what it has learnt of tenants and
@@ -111,75 +110,75 @@ impl World {
         invariants::registry_survives(&machine.name, &registry, &self.promised.borrow())
     }
 
-    async fn check_rules(&self, settled_ms: i64) -> Result<(), Violation> {
-        let mut period_ms = self.began_ms..=settled_ms;
+    async fn check_rules(&self, settled: Timestamp) -> Result<(), Violation> {
+        let mut period = self.began..=settled;
         // A restore repeats the last evaluations, and a rebuild may lose their samples.
         if self.observed.destructive_faults().has_rebuilt_shards {
-            period_ms = settled_ms + RULES_PERIOD_MS..=settled_ms + 2 * RULES_PERIOD_MS;
+            period = settled + RULES_PERIOD..=settled + 2 * RULES_PERIOD;
         }
-        invariants::remote_write_has_no_gap(&self.observed.remote_store, period_ms.clone()).await?;
-        let (from_ms, mut to_ms) = period_ms.into_inner();
+        invariants::remote_write_has_no_gap(&self.observed.remote_store, period.clone()).await?;
+        let (from, mut to) = period.into_inner();
         if self.plan.latency >= SLOW_RULES_LATENCY {
-            self.await_slow_rules(to_ms).await;
-            if let Some(skipped_ms) = self.first_skipped_ms(from_ms) {
-                self.trace.event(format_args!("a slow rule group has skipped {skipped_ms}"));
-                to_ms = to_ms.min(from_ms.max(skipped_ms - 1));
+            self.await_slow_rules(to).await;
+            if let Some(skipped) = self.first_skipped(from) {
+                self.trace.event(format_args!("a slow rule group has skipped {}", skipped.as_ms()));
+                to = to.min(from.max(skipped - Millis::ONE));
             }
         }
         let delivered = self.observed.delivered.clone();
         let checked =
-            self.cores.call(|core| invariants::rules_run_once(core, delivered, from_ms..=to_ms));
+            self.cores.call(|core| invariants::rules_run_once(core, delivered, from..=to));
         checked.await.expect("the cores run")
     }
 
     /// Waits until every rule group has evaluated or skipped a time, and has caught up. It sends no
     /// alert before that.
-    async fn await_slow_rules(&self, to_ms: i64) {
+    async fn await_slow_rules(&self, to: Timestamp) {
         let deadline = Instant::now() + SLOW_RULES_RECOVERY;
         let is_behind = |core: &CoreNode| {
             let groups = core.handle().rules.groups(&Tenant::system());
-            groups.iter().any(|group| group.state.evaluated_ms < Some(to_ms))
+            groups.iter().any(|group| group.state.evaluated_at < Some(to))
         };
-        let is_silent = || !self.observed.delivered.has_tide_near(to_ms);
+        let is_silent = || !self.observed.delivered.has_tide_near(to);
         while (self.cores.in_use().any(is_behind) || is_silent()) && Instant::now() < deadline {
             sleep(Duration::from_secs(1)).await;
         }
     }
 
     /// The beginning of the first gap after a time that a rule group reports because it was slow.
-    fn first_skipped_ms(&self, after_ms: i64) -> Option<i64> {
+    fn first_skipped(&self, after: Timestamp) -> Option<Timestamp> {
         let groups = self.cores.in_use().next()?.handle().rules.groups(&Tenant::system());
         let gaps = groups.iter().flat_map(|group| &group.state.gaps);
-        let skipped = gaps.filter(|gap| gap.reason == Gap::TOO_SLOW && gap.to_ms > after_ms);
-        skipped.map(|gap| gap.from_ms).min()
+        let skipped = gaps.filter(|gap| gap.reason == Gap::TOO_SLOW && gap.to > after);
+        skipped.map(|gap| gap.from).min()
     }
 
     /// Acknowledges the losses that the cluster reports, and returns what may be missing.
     async fn allowed_losses(&self) -> Result<AllowedLosses, Violation> {
         let losses = self.cores.acknowledge_losses().await;
-        let clock_errors = self.clients.edges.iter().map(|edge| edge.clock.largest_error_ms());
+        let clock_errors = self.clients.edges.iter().map(|edge| edge.clock.largest_error());
         AllowedLosses::new(
             self.regions(),
             &self.observed.destructive_faults(),
             losses,
-            clock_errors.max().unwrap_or(0),
+            clock_errors.max().unwrap_or(Millis::ZERO),
         )
     }
 
     /// Checks that a copy of the cluster that is restored from the backup has `held`, after a
     /// verification has made up for vanished objects. Returns a time at which the backup had all of
     /// it.
-    async fn check_backup(&self, source: &Bucket, held: &Tally) -> Result<i64, Violation> {
+    async fn check_backup(&self, source: &Bucket, held: &Tally) -> Result<Timestamp, Violation> {
         if self.observed.destructive_faults().has_lost_objects {
             self.cores.verify_backup().await;
         }
         self.cores.await_backup().await;
-        let complete_ms = now_ms();
+        let complete_at = now();
         invariants::backup_has_all(source, self.plan.shards, None, held).await?;
-        Ok(complete_ms)
+        Ok(complete_at)
     }
 
-    async fn check_counts(&self, complete_to_ms: i64) -> Result<(), Violation> {
+    async fn check_counts(&self, complete_to: Timestamp) -> Result<(), Violation> {
         let oracle = &self.clients.oracle;
         let stores: Vec<_> =
             self.cores.in_use().map(|core| core.handle().cluster.store().clone()).collect();
@@ -195,15 +194,15 @@ impl World {
             if !self.observed.destructive_faults().may_lack_batches() {
                 invariants::closed_refuses_batches(&self.observed, core.cluster.store()).await?;
             }
-            invariants::promql_agrees(core.series, &held, complete_to_ms).await?;
+            invariants::promql_agrees(core.series, &held, complete_to).await?;
         }
-        Box::pin(self.check_metrics(&stores, &allowed_losses, complete_to_ms)).await?;
-        let rates = Box::pin(self.check_rates(&stores, &exact, &allowed_losses, complete_to_ms));
+        Box::pin(self.check_metrics(&stores, &allowed_losses, complete_to)).await?;
+        let rates = Box::pin(self.check_rates(&stores, &exact, &allowed_losses, complete_to));
         let Some(source) = self.cores.surroundings.backup() else { return rates.await };
-        let before_deletes_ms = Box::pin(self.check_backup(&source, &held)).await?;
+        let before_deletes = Box::pin(self.check_backup(&source, &held)).await?;
         rates.await?;
         self.cores.await_backup().await;
-        invariants::backup_has_all(&source, self.plan.shards, Some(before_deletes_ms), &held).await
+        invariants::backup_has_all(&source, self.plan.shards, Some(before_deletes), &held).await
     }
 
     /// Checks the samples and the OTLP deltas of replicas that are alike, and queries every core.
@@ -211,7 +210,7 @@ impl World {
         &self,
         stores: &[StoreHandle],
         allowed_losses: &AllowedLosses,
-        complete_to_ms: i64,
+        complete_to: Timestamp,
     ) -> Result<(), Violation> {
         let mut held = HeldMetrics::default();
         for view in replicas(stores) {
@@ -228,7 +227,7 @@ impl World {
         let has_losses = !allowed_losses.is_empty();
         for core in self.cores.in_use() {
             let source = core.handle().series;
-            invariants::metric_rates_are_exact(source, &held, complete_to_ms, has_losses).await?;
+            invariants::metric_rates_are_exact(source, &held, complete_to, has_losses).await?;
         }
         Ok(())
     }
@@ -249,13 +248,13 @@ impl World {
         let covered: Vec<_> = taken
             .iter()
             .map(|(shard, view)| {
-                let complete_to_ms = view.completeness().complete_to_ms.unwrap_or(i64::MIN);
-                let covered = oracle.borrow().covered_tally(*shard, complete_to_ms);
-                (complete_to_ms, covered, self.observed.acked(*shard))
+                let complete_to = view.completeness().complete_to.unwrap_or(Timestamp::MIN);
+                let covered = oracle.borrow().covered_tally(*shard, complete_to);
+                (complete_to, covered, self.observed.acked(*shard))
             })
             .collect();
         let mut total = Tally::default();
-        for ((shard, view), (complete_to_ms, covered, acked)) in taken.iter().zip(covered) {
+        for ((shard, view), (complete_to, covered, acked)) in taken.iter().zip(covered) {
             let content = match view.content().await {
                 Ok(content) => content,
                 Err(error) if views().is_some() => {
@@ -275,7 +274,7 @@ impl World {
                 invariants::acked_metrics_stay(*shard, &metrics, acked_metrics)?;
             }
             let covered = in_regions(&covered, |region| destructive_faults.is_safe(region));
-            invariants::completeness_covers(*shard, complete_to_ms, &held, &covered)?;
+            invariants::completeness_covers(*shard, complete_to, &held, &covered)?;
         }
         invariants::repeats_count_once(&total, &oracle.borrow())?;
         invariants::at_most_once(&total, &oracle.borrow())?;
@@ -330,6 +329,6 @@ fn replicas(cores: &[StoreHandle]) -> Vec<View> {
 
 /// When all accepted spans are flushed, in the world's time: with the last window, or with the next
 /// one if they came late. One more window allows for the clock skew of the edges.
-fn all_flushed_at_ms(last_window_ms: i64) -> i64 {
-    now_ms().max(last_window_ms) + GRACE.as_millis() as i64 + 2 * WINDOW_MS
+fn all_flushed_at(last_window_end: Timestamp) -> Timestamp {
+    now().max(last_window_end) + Millis::from_duration(GRACE) + 2 * WINDOW
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use madsim::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
+use tributary_time::Millis;
 
 use super::world::World;
 use crate::clients::ClientBehavior;
@@ -132,7 +133,7 @@ pub(super) fn step_clock(world: &World) {
     let longest_ms = LONGEST_STEP_S * 1_000;
     let off_ms = one_of([-1, 0, 1]) * between(0..longest_ms) as i64;
     world.trace.fault(format_args!("{}: the clock is off by {off_ms} ms", edge.region));
-    edge.clock.step_to(off_ms);
+    edge.clock.step_to(Millis::from_ms(off_ms));
 }
 
 async fn fail_disk<L>(world: &World, machine: &Machine<L>, folders: &[&'static str]) {

@@ -1,12 +1,13 @@
 //! The final check of rates before and after some deletes.
 
 use tributary_model::{Naming, Tenant};
-use tributary_oracle::{Series, WINDOW_MS};
+use tributary_oracle::Series;
 use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, StoreHandle, TimeRange};
+use tributary_time::{Millis, Timestamp};
 
 use super::world::World;
 use crate::invariants::{self, AllowedLosses, ExpectedRates, Violation};
-use crate::oracle::{CROWDED, Tally, call_name};
+use crate::oracle::{CROWDED, Tally, WINDOW, call_name};
 use crate::random::{between, one_of};
 
 const TENANTS: [&str; 3] = ["default", "shop", CROWDED];
@@ -19,24 +20,23 @@ impl World {
         stores: &[StoreHandle],
         exact: &Tally,
         allowed_losses: &AllowedLosses,
-        complete_to_ms: i64,
+        complete_to: Timestamp,
     ) -> Result<(), Violation> {
         let regions: Vec<_> =
             self.regions().filter(|region| allowed_losses.is_intact(region)).collect();
-        let mut expected = ExpectedRates::new(exact, &regions, complete_to_ms);
+        let mut expected = ExpectedRates::new(exact, &regions, complete_to);
         self.ask_for_rates(&expected).await?;
 
         self.is_deleting.set(true);
         // The range ends inside a window, so that it never ends with a day of the index.
-        let to_ms = complete_to_ms - between(0..15) as i64 * WINDOW_MS + 1;
-        let from_ms = to_ms - one_of([WINDOW_MS, 45_000, 1_000_000]);
-        let range = TimeRange { from_ms, to_ms };
-        let all_time = TimeRange { from_ms: i64::MIN, to_ms: i64::MAX };
+        let to = complete_to - between(0..15) as i64 * WINDOW + Millis::ONE;
+        let from = to - one_of([WINDOW, Millis::from_secs(45), Millis::from_secs(1000)]);
+        let range = TimeRange { from, to };
         let render_call = call_name("render", "");
         let is_render = |series: &Series| {
             series.span_name == "render" || series.span_name.starts_with(&render_call)
         };
-        for (tenant, range) in [("default", range), ("shop", all_time)] {
+        for (tenant, range) in [("default", range), ("shop", TimeRange::ALL)] {
             self.delete(tenant, "span_name", "render", range).await;
             expected.delete(|series| series.tenant == tenant && is_render(series), range);
         }
@@ -55,7 +55,9 @@ impl World {
     }
 
     async fn delete(&self, tenant: &str, label: &str, value: &str, range: TimeRange) {
-        self.trace.event(format_args!("{tenant}: {label}={value} is deleted in {range:?}"));
+        let [from_ms, to_ms] = [range.from, range.to].map(Timestamp::as_ms);
+        let period = format!("TimeRange {{ from_ms: {from_ms}, to_ms: {to_ms} }}");
+        self.trace.event(format_args!("{tenant}: {label}={value} is deleted in {period}"));
         let matchers = vec![Matcher::new(label, MatchOp::Equal, value).expect("it is no pattern")];
         let request = DeleteRequest {
             id: DeleteId(between(0..u64::MAX).into()),

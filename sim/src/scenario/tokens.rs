@@ -5,11 +5,11 @@ use futures::future::join_all;
 use tributary_access::Fingerprint;
 use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest, TokenInfo};
 use tributary_control::ControlError;
-use tributary_runtime::DAY_MS;
+use tributary_time::Millis;
 use tributary_tls::pki::NodeKey;
 
 use super::world::World;
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::invariants::{Violation, violated};
 use crate::random::{between, one_of};
 
@@ -33,7 +33,8 @@ pub(super) async fn race(world: &World) -> Result<(), Violation> {
         Token::ForOtherRole,
     ]);
     let uses_left = between(1..3) as u32;
-    let expires_ms = now_ms() + if kind == Token::Expired { 0 } else { DAY_MS };
+    let lifetime = if kind == Token::Expired { Millis::ZERO } else { Millis::DAY };
+    let expires_ms = (now() + lifetime).as_ms();
     let secret = world
         .cores
         .create_token(TokenInfo { uses_left, expires_ms, ..TokenInfo::default() })

@@ -11,9 +11,10 @@ use tributary_access::{Limits, TenantSpec};
 use tributary_core::CoreHandle;
 use tributary_model::Tenant;
 use tributary_rules::{Author, FileChange};
+use tributary_time::Timestamp;
 
 use crate::clients::Clients;
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::cluster::{Cores, EdgeNode, Exit};
 use crate::invariants::{Entry, Excuses, MARKER_RULES, Observed, Violation, violated};
 use crate::oracle::CROWDED;
@@ -34,7 +35,7 @@ pub(super) struct World {
     pub(super) cores: Cores,
     pub(super) clients: Rc<Clients>,
     /// The time at which the faults have begun.
-    pub(super) began_ms: i64,
+    pub(super) began: Timestamp,
     /// The time from which no new fault begins.
     pub(super) calm_at: Instant,
     /// Whether each tenant and API key must exist. One whose last change had no response is not
@@ -70,15 +71,15 @@ impl World {
                 sleep(METADATA_UPLOAD_TIME).await;
             }
             sleep(METADATA_UPLOAD_TIME).await;
-            let uploaded_ms = || cores.all[0].handle().cluster.metadata().backup.metadata_ms;
-            while plan.backup_every_s > 0 && uploaded_ms() == 0 {
+            let uploaded = || cores.all[0].handle().cluster.metadata().backup.metadata_uploaded;
+            while plan.backup_every_s > 0 && uploaded() == Timestamp::EPOCH {
                 sleep(METADATA_UPLOAD_TIME).await;
             }
         }
         let observed = cores.surroundings.observed.clone();
         let clients = Rc::new(Clients::new(trace.clone(), observed.clone(), edges, &plan));
         World {
-            began_ms: now_ms(),
+            began: now(),
             calm_at: Instant::now() + plan.duration,
             promised: RefCell::default(),
             changing_members: Mutex::default(),

@@ -6,6 +6,7 @@ use tokio::time::sleep;
 use tributary_core::testing::{batch, watermark};
 use tributary_metadata::MetadataCommand;
 use tributary_proto::ShardId;
+use tributary_time::Millis;
 
 use crate::cluster::{Cores, Exit, Outage};
 use crate::disk::Step;
@@ -45,7 +46,7 @@ pub(super) async fn old_cores_that_still_run_are_fenced_off_by_a_restore(cores: 
     sleep(Duration::from_secs(30)).await;
     assert_eq!(
         (backed_up(), watermark(&old_core.cluster.store().views()[0])),
-        (before, Some(4000))
+        (before, Some(Millis::from_secs(4)))
     );
     assert!(
         old_core

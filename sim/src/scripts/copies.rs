@@ -9,6 +9,7 @@ use tributary_proto::link::RequestKind;
 use tributary_proto::{OtherNodes, ShardId};
 use tributary_query::{Engine, Value};
 use tributary_raft::ShardReads;
+use tributary_time::Timestamp;
 
 use super::steps::{raft_group_of, until};
 use crate::cluster::{CoreNode, Cores, Outage};
@@ -144,7 +145,7 @@ pub(super) async fn a_core_that_lags_in_one_shard_answers_for_the_others(cores: 
                 &core.series,
                 &Tenant::default(),
                 "sum(llm_traces_span_metrics_calls_total)",
-                100_000,
+                Timestamp::from_secs(100),
                 &Default::default(),
             )
             .await

@@ -8,9 +8,10 @@ use futures::future::join_all;
 use tokio::time::sleep;
 use tributary_model::{Labels, METRIC_NAME};
 use tributary_query::Value;
+use tributary_time::{Millis, Timestamp};
 
 use super::steps::until;
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::cluster::{Cores, EdgeNode};
 use crate::invariants::remote_write_has_no_gap;
 use crate::random::pause;
@@ -78,7 +79,7 @@ pub(super) async fn one_server_of_an_ha_pair_counts_at_a_time_and_none_is_missed
             core.machine.come_up();
         }
         sleep(Duration::from_secs(75)).await;
-        assert!(longest_gap_ms(cores).await <= 6_000);
+        assert!(longest_gap(cores).await <= Millis::from_secs(6));
 
         let elected = stored_server(cores).await;
         stopped.set(Some(elected));
@@ -86,7 +87,7 @@ pub(super) async fn one_server_of_an_ha_pair_counts_at_a_time_and_none_is_missed
         edges[1 - elected].machine.come_up();
         sleep(Duration::from_secs(60)).await;
         assert_ne!(stored_server(cores).await, elected);
-        assert!(longest_gap_ms(cores).await <= 36_000);
+        assert!(longest_gap(cores).await <= Millis::from_secs(36));
     };
     tokio::select! {
         _ = servers => unreachable!("one server goes on"),
@@ -98,9 +99,10 @@ pub(super) async fn remote_write_does_not_wait_for_the_edge_of_a_lost_disk(cores
     let second = &cores.all[1];
     let observed = &cores.surroundings.observed;
     sleep(Duration::from_secs(15)).await;
-    let lost_ms = now_ms();
+    let lost_at = now();
     cores.install(second, Some(cores.token_for(&second.machine.name, true).await)).await;
-    let sent = remote_write_has_no_gap(&observed.remote_store, lost_ms..=lost_ms + 30_000).await;
+    let period = lost_at..=lost_at + Millis::from_secs(30);
+    let sent = remote_write_has_no_gap(&observed.remote_store, period).await;
     sent.expect("the samples arrive long before `max_wait` is over");
 }
 
@@ -112,7 +114,7 @@ async fn start_two_edges(cores: &Cores) -> [EdgeNode; 2] {
 async fn write_sample(edge: &EdgeNode, server: usize) {
     let replica = server.to_string();
     let labels = [(METRIC_NAME, "server"), ("cluster", "pair"), ("__replica__", &replica)];
-    edge.write_sample(Labels::from_pairs(labels), now_ms(), server as f64).await;
+    edge.write_sample(Labels::from_pairs(labels), now(), server as f64).await;
 }
 
 /// The only server that has samples in the last half minute.
@@ -123,12 +125,12 @@ async fn stored_server(cores: &Cores) -> usize {
     samples[0].1 as usize
 }
 
-async fn longest_gap_ms(cores: &Cores) -> i64 {
+async fn longest_gap(cores: &Cores) -> Millis {
     let samples = samples(cores, "server[1h]").await;
     samples.windows(2).map(|pair| pair[1].0 - pair[0].0).max().expect("there are samples")
 }
 
-async fn samples(cores: &Cores, query: &str) -> Vec<(i64, f64)> {
+async fn samples(cores: &Cores, query: &str) -> Vec<(Timestamp, f64)> {
     match cores.query(query).await.map(|answer| answer.value) {
         Some(Value::Matrix(mut matrix)) if matrix.len() == 1 => matrix.remove(0).points,
         other => panic!("both servers write one series, but the answer is {other:?}"),

@@ -9,10 +9,11 @@ use tributary_model::Tenant;
 use tributary_proto::link::RequestKind;
 use tributary_proto::{Ack, ProducerMessage, ShardId};
 use tributary_store::{PANICKING_TENANT, View};
+use tributary_time::Millis;
 use tributary_wal::streams::{MetadataKey, StreamId};
 
 use super::steps::{raft_group_of, until};
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::cluster::{Cores, EdgeNode, Outage};
 
 pub(super) async fn a_leader_that_lost_the_end_of_its_log_does_not_lead_on(cores: &Cores) {
@@ -126,9 +127,9 @@ pub(super) async fn an_edge_delivers_to_the_other_shards_while_one_has_no_quorum
     let edge = EdgeNode::start(1, "north", cores).await;
     until(|| edge.machine.life().is_some()).await;
     let producer = edge.machine.life().expect("it runs").producer;
-    let later_ms = now_ms() + 60_000;
+    let later = now() + Millis::MINUTE;
     let has_watermark = |view: &View| {
-        view.completeness().live.iter().any(|(id, ms)| *id == producer && *ms > later_ms)
+        view.completeness().live.iter().any(|(id, time)| *id == producer && *time > later)
     };
     until(|| {
         let views = first.handle().cluster.store().views();

@@ -5,9 +5,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tributary_link::Transport;
 use tributary_model::{Labels, METRIC_NAME};
+use tributary_time::Millis;
 
 use super::steps::until;
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::cluster::{Cores, EdgeNode};
 
 const OUTAGE_S: u64 = 240;
@@ -24,21 +25,21 @@ pub(super) async fn an_edge_falls_back_to_tcp_and_returns_to_quic(cores: &Cores)
 }
 
 pub(super) async fn a_backlog_takes_few_round_trips_over_quic(cores: &Cores) {
-    catch_up(cores, Transport::Quic, 0).await;
+    catch_up(cores, Transport::Quic, Millis::ZERO).await;
 }
 
 /// The cores correct the watermarks of these batches, and replicate them among each other.
 pub(super) async fn a_backlog_takes_few_round_trips_although_the_clock_is_ahead(cores: &Cores) {
-    catch_up(cores, Transport::Quic, 280_000).await;
+    catch_up(cores, Transport::Quic, Millis::from_secs(280)).await;
 }
 
 pub(super) async fn a_backlog_takes_few_round_trips_over_tcp(cores: &Cores) {
-    catch_up(cores, Transport::Tcp, 0).await;
+    catch_up(cores, Transport::Tcp, Millis::ZERO).await;
 }
 
 /// Checks that an edge delivers the backlog of an outage within 20 s. The outage leaves a batch for
 /// about each second, so one batch for each round trip would take minutes.
-async fn catch_up(cores: &Cores, transport: Transport, clock_ahead_ms: i64) {
+async fn catch_up(cores: &Cores, transport: Transport, clock_ahead: Millis) {
     let edge = EdgeNode::start(1, "north", cores).await;
     let network = &cores.surroundings.network;
     network.set_udp_blocked(edge.machine.ip, transport == Transport::Tcp);
@@ -46,10 +47,10 @@ async fn catch_up(cores: &Cores, transport: Transport, clock_ahead_ms: i64) {
     cores.await_calls("before", 1).await;
 
     network.blocked.lock().extend(cores.in_use().map(|core| (edge.machine.ip, core.machine.ip)));
-    edge.clock.step_to(clock_ahead_ms);
+    edge.clock.step_to(clock_ahead);
     for _ in 0..OUTAGE_S {
         let labels = Labels::from_pairs([(METRIC_NAME, "clock")]);
-        edge.write_sample(labels, now_ms(), 1.0).await;
+        edge.write_sample(labels, now(), 1.0).await;
         sleep(Duration::from_secs(1)).await;
     }
     network.blocked.lock().clear();

@@ -10,6 +10,7 @@ use tributary_admin_proto::HealthLevel;
 use tributary_disk::Files;
 use tributary_metadata::{Checkpoint, Content, DataLoss, LossCause};
 use tributary_model::Tenant;
+use tributary_time::Timestamp;
 
 use super::steps::until;
 use crate::cluster::{CoreNode, Cores};
@@ -104,7 +105,7 @@ pub(super) async fn replicas_that_differ_are_reported(cores: &Cores) {
     let stored = disk.read("META").await.expect("the disk is sound").expect("it exists");
     let mut checkpoint = Checkpoint::decode(&stored).expect("it is intact");
     let Content::Metadata(metadata) = &mut checkpoint.content else { panic!("another content") };
-    let loss = DataLoss::new(LossCause::SkippedEntry, 0, 0, [0]);
+    let loss = DataLoss::new(LossCause::SkippedEntry, Timestamp::EPOCH, Timestamp::EPOCH, [0]);
     Arc::make_mut(&mut metadata.losses).record(DataLoss { is_acknowledged: true, ..loss });
     disk.replace("META", checkpoint.encode()).await.expect("the disk is sound");
     odd.start().await;

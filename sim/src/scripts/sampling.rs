@@ -11,10 +11,11 @@ use tributary_access::{RegistryChange, TenantSpec};
 use tributary_metadata::MetadataCommand;
 use tributary_model::{Percentage, SamplingPolicy, Signal, TailSampling, Tenant};
 use tributary_receivers::{Consumer, ExportRequest};
+use tributary_time::NanoTimestamp;
 use tributary_traffic::otlp::{self, encode_traces, without_resource};
 
 use super::steps::until;
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::cluster::{Cores, EdgeNode, Outage};
 use crate::disk::Step;
 use crate::random::{between, one_in, pause};
@@ -95,7 +96,7 @@ pub(super) async fn traces_stay_whole_when_an_edge_and_the_relay_lose_power(core
 async fn send(edge: &EdgeNode, tenant: &Tenant, trace: [u8; 16], fails: bool) {
     pause(0..30_000).await;
     let status = fails.then(|| otlp::status(2));
-    let now_ns = now_ms() as u64 * 1_000_000;
+    let now_ns = NanoTimestamp::from(now()).as_ns();
     let span = Span { trace_id: trace.into(), status, ..otlp::span("", now_ns, now_ns) };
     let body = encode_traces([without_resource([span])]).into();
     let request = ExportRequest::new(Signal::Traces, tenant.clone(), body);

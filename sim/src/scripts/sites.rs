@@ -11,9 +11,10 @@ use tributary_model::{Naming, Signal, Tenant};
 use tributary_query::{Engine, Params, Steps, Value};
 use tributary_receivers::{Consumer, ExportRequest};
 use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, TimeRange};
+use tributary_time::{Millis, Timestamp};
 
 use super::steps::until;
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::cluster::{Cores, EdgeNode, RunningEdge};
 use crate::random::{between, one_in, one_of, pause};
 use crate::traffic::plain_request;
@@ -22,7 +23,9 @@ const CALLS: &str = "llm_traces_span_metrics_calls_total";
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 /// The age that the newest result of a rule may have: its interval, and a wait for all edges.
-const FRESH_MS: i64 = 30_000;
+const FRESH: Millis = Millis::from_secs(30);
+/// The time between two points of a range query.
+const STEP: Millis = Millis::from_secs(10);
 
 pub(super) async fn random_partitions_disturb_no_other_site_and_the_past_heals(cores: &Cores) {
     let mut edges = Vec::new();
@@ -46,7 +49,7 @@ pub(super) async fn random_partitions_disturb_no_other_site_and_the_past_heals(c
         sleep(MINUTE).await;
         cores.apply_rules("sites", format!("groups: [{}]", groups.join(", "))).await;
         sleep(2 * MINUTE).await;
-        let began_ms = now_ms() / 10_000 * 10_000;
+        let began = now().floor(STEP);
         let spared = one_of(&edges);
         let others = edges.iter().filter(|edge| edge.region != spared.region);
         let partitions = join_all(others.map(|edge| partition_again_and_again(cores, edge)));
@@ -61,10 +64,10 @@ pub(super) async fn random_partitions_disturb_no_other_site_and_the_past_heals(c
             evaluator.machine.come_up();
         }
         sleep(4 * MINUTE).await;
-        let end_ms = now_ms() - FRESH_MS;
+        let end = now() - FRESH;
         for (recorded, query) in [("recent", &recent), ("mean", &mean)] {
-            let found = cores.retry(|core| values(core, recorded.into(), began_ms, end_ms)).await;
-            let expected = cores.retry(|core| values(core, query.clone(), began_ms, end_ms)).await;
+            let found = cores.retry(|core| values(core, recorded.into(), began, end)).await;
+            let expected = cores.retry(|core| values(core, query.clone(), began, end)).await;
             assert_eq!((found.len(), expected.len()), (3, 3));
             for (found, expected) in found.iter().zip(expected) {
                 assert_eq!(*found, expected, "{recorded}");
@@ -142,7 +145,7 @@ pub(super) async fn a_local_copy_fails_alone_and_applies_deletes(cores: &Cores) 
         groups: Some(matchers.clone()),
         naming: Naming::default(),
         series: matchers,
-        range: TimeRange { from_ms: i64::MIN, to_ms: i64::MAX },
+        range: TimeRange::ALL,
     };
     cores
         .retry(|core: CoreHandle| {
@@ -219,8 +222,8 @@ async fn stays_fresh(cores: &Cores, EdgeNode { region, .. }: &EdgeNode) {
             let answer = cores.query(&format!("{selector}[1m]")).await.expect("it succeeds");
             assert_eq!(answer.warnings, [""; 0], "{selector}");
             let Value::Matrix(series) = answer.value else { unreachable!() };
-            let (newest_ms, _) = series[0].points.last().expect("a series has points");
-            assert!(now_ms() - newest_ms < FRESH_MS, "{selector} ends at {newest_ms}");
+            let (newest, _) = series[0].points.last().expect("a series has points");
+            assert!(now() - *newest < FRESH, "{selector} ends at {newest:?}");
         }
         sleep(SECOND).await;
     }
@@ -231,13 +234,13 @@ async fn stays_fresh(cores: &Cores, EdgeNode { region, .. }: &EdgeNode) {
 async fn values(
     core: CoreHandle,
     query: String,
-    start_ms: i64,
-    end_ms: i64,
-) -> Result<Vec<Vec<(i64, f64)>>, ()> {
+    start: Timestamp,
+    end: Timestamp,
+) -> Result<Vec<Vec<(Timestamp, f64)>>, ()> {
     let engine = Engine::default();
     let tenant = Tenant::default();
     let params = Params::default();
-    let steps = Steps { start: start_ms, end: end_ms, step: 10_000 };
+    let steps = Steps { start, end, step: STEP };
     let answer = engine.range(&core.series, &tenant, &query, steps, &params);
     match answer.await.ok().filter(|answer| answer.warnings.is_empty()).map(|answer| answer.value) {
         Some(Value::Matrix(matrix)) => Ok(matrix.into_iter().map(|series| series.points).collect()),
@@ -257,7 +260,7 @@ async fn local_count(edge: &EdgeNode, services: &str) -> Option<f64> {
     edge.machine
         .call(|life: RunningEdge| async move {
             let core = life.copy.borrow().core.clone()?;
-            let found = values(core, query, now_ms(), now_ms()).await.ok()?;
+            let found = values(core, query, now(), now()).await.ok()?;
             Some(found.first()?[0].1)
         })
         .await?

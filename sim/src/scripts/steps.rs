@@ -15,8 +15,9 @@ use tributary_proto::{Ack, ShardId};
 use tributary_query::{Engine, Params, QueryResult, Value};
 use tributary_receivers::{WriteConsumer, WriteFormat, WriteRequest};
 use tributary_store::StoreHandle;
+use tributary_time::{Millis, Timestamp};
 
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::cluster::{CoreNode, Cores, EdgeNode, Exit, RequestFilter, RunningEdge};
 use crate::invariants;
 use crate::traffic::plain_request;
@@ -80,7 +81,7 @@ impl Cores {
             stores
                 .iter()
                 .flat_map(StoreHandle::views)
-                .all(|view| watermark(&view) == Some(seq as i64 * 1000))
+                .all(|view| watermark(&view) == Some(Millis::from_secs(seq as i64)))
         })
         .await;
         invariants::replicas_are_alike(&stores).await.expect("the replicas are equal");
@@ -97,7 +98,7 @@ impl Cores {
         let answer = self.call(|core| async move {
             let engine = Engine::default();
             let tenant = Tenant::default();
-            engine.instant(&core.series, &tenant, &query, now_ms(), &Params::default()).await
+            engine.instant(&core.series, &tenant, &query, now(), &Params::default()).await
         });
         answer.await?.ok()
     }
@@ -129,8 +130,8 @@ impl EdgeNode {
     }
 
     /// Sends a sample by remote write, and returns whether the edge has acknowledged it.
-    pub(super) async fn write_sample(&self, labels: Labels, time_ms: i64, value: f64) -> bool {
-        let series = (labels, vec![(time_ms, value.into())]);
+    pub(super) async fn write_sample(&self, labels: Labels, time: Timestamp, value: f64) -> bool {
+        let series = (labels, vec![(time, value.into())]);
         let request = WriteRequest {
             tenant: Tenant::default(),
             format: WriteFormat { is_version_2: true, is_zstd: false },

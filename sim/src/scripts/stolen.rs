@@ -25,11 +25,12 @@ use tributary_proto::{
 };
 use tributary_query::Value;
 use tributary_receivers::{Consumer, ExportRequest};
+use tributary_time::Millis;
 use tributary_wal::encode_message;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::steps::until;
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::cluster::{Cores, EdgeNode, STOLEN_EDGE, named_token};
 use crate::random::{between, one_in, one_of, pause};
 use crate::traffic::plain_request;
@@ -38,7 +39,7 @@ const CALLS: &str = "llm_traces_span_metrics_calls_total";
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 /// The age that the newest result of a rule may have: its interval, and a wait for the honest edge.
-const FRESH_MS: i64 = 30_000;
+const FRESH: Millis = Millis::from_secs(30);
 
 pub(super) async fn a_stolen_edge_harms_no_other_tenant(cores: &Cores) {
     attack(cores, scope_of(["branch"]), "region=~\".*\"").await;
@@ -130,7 +131,7 @@ async fn attack(cores: &Cores, scope: EdgeScope, outside: &str) {
     let send = async {
         while !is_over.get() {
             honest.send_span("cart").await;
-            assert!(honest.write_sample(temperature("north"), now_ms(), 1.0).await);
+            assert!(honest.write_sample(temperature("north"), now(), 1.0).await);
             sent.set(sent.get() + 1);
             sleep(SECOND).await;
         }
@@ -165,8 +166,8 @@ async fn is_fresh(cores: &Cores, selector: &str) {
     let answer = cores.query(selector).await.expect("it succeeds");
     assert_eq!(answer.warnings, [""; 0], "{selector}");
     let Value::Matrix(series) = answer.value else { unreachable!() };
-    let (newest_ms, _) = series[0].points.last().expect("a series has points");
-    assert!(now_ms() - newest_ms < FRESH_MS, "{selector} ends at {newest_ms}");
+    let (newest, _) = series[0].points.last().expect("a series has points");
+    assert!(now() - *newest < FRESH, "{selector} ends at {newest:?}");
 }
 
 async fn edges_with_dropped_rows(cores: &Cores) -> BTreeSet<String> {
@@ -279,11 +280,11 @@ impl<'a> Thief<'a> {
             group.encode(&mut w);
             writer.begin_layout(Some(&layout));
             writer.begin_definition(&w.into_bytes());
-            writer.add_window(WindowEnd(now_ms() / 10_000 * 10_000), &delta);
+            writer.add_window(WindowEnd::at(now().floor(layout.window_width())), &delta);
             group.id(&tenant).shard(self.shards)
         } else {
             labels.encode(&mut w);
-            let points = &[(now_ms(), 1000.0.into())];
+            let points = &[(now(), 1000.0.into())];
             let row = SampleRow {
                 tenant: &tenant,
                 id,
@@ -301,7 +302,7 @@ impl<'a> Thief<'a> {
             4 => {
                 let mut exemplars = tributary_model::Exemplars::default();
                 let ids = SpanIds::new([1; 16], [1; 8]).expect("they are not zero");
-                exemplars.add(Exemplar { duration_ns: 1, end_ms: now_ms(), ids });
+                exemplars.add(Exemplar { duration_ns: 1, end: now(), ids });
                 let by_group = [(tenant.clone(), [(group.id(&tenant), exemplars)].into())].into();
                 ProducerMessage::Exemplars { producer, payload: encode_exemplars(&by_group).into() }
             }
@@ -329,12 +330,13 @@ fn region() -> &'static str {
 /// the most.
 fn time_ms() -> i64 {
     let age_ms = between(one_of([0..15_000, 30_000..60_000, 0..1 << 36])) as i64;
-    one_of([now_ms() - age_ms, now_ms() - age_ms, now_ms() + age_ms, i64::MIN, i64::MAX])
+    let now_ms = now().as_ms();
+    one_of([now_ms - age_ms, now_ms - age_ms, now_ms + age_ms, i64::MIN, i64::MAX])
 }
 
 fn feed() -> Feed {
     let mut feed = Feed::unreported(region());
-    feed.max_lag_ms = Some(one_of([0, 45_000, u32::MAX]));
+    feed.max_lag = Some(Millis::from_ms(one_of([0, 45_000, u32::MAX]).into()));
     feed.add(&Tenant::default(), FeedKind::Spans, &[("region", region())]);
     feed
 }

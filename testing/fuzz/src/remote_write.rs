@@ -12,8 +12,9 @@ use tributary_model::codec::{Reader, Writer};
 use tributary_model::{HaLabels, Labels, RequestSamples, Tenant};
 use tributary_otlp::ExternalLabels;
 use tributary_receivers::{IngestError, WriteFormat};
+use tributary_time::Timestamp;
 
-pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
+pub(crate) const NOW: Timestamp = Timestamp::from_ms(1_700_000_000_000);
 
 /// The fields of both versions that hold samples.
 #[derive(Message)]
@@ -88,7 +89,7 @@ fn decode(format: WriteFormat, body: &[u8]) -> Result<Decoded, IngestError> {
     let account = Access::default().account(&Tenant::default());
     let limits =
         Limits { active_series: Some(8), label_value_length: Some(64), ..Limits::default() };
-    let checks = SeriesChecks::new(&account, &limits, NOW_MS, Duration::from_secs(366 * 86_400));
+    let checks = SeriesChecks::new(&account, &limits, NOW, Duration::from_secs(366 * 86_400));
     let decoder =
         Decoder { checks, ha_labels: &ha_labels, verdicts: &verdicts, external: &external };
     decoder.decode(&message, &mut ())

@@ -4,6 +4,7 @@
 use tributary_model::{Labels, Limit};
 use tributary_query::Sample;
 use tributary_rules::{RulerGroup, Template, parse_file};
+use tributary_time::Timestamp;
 
 use crate::small_stack::on_small_stack;
 
@@ -27,7 +28,7 @@ pub fn check(data: &[u8]) {
 
 fn expand(template: &Template) {
     let labels = Labels::from_pairs([("instance", "db.example.org:9100"), ("job", "node")]);
-    if let Ok(text) = template.expand_for(&Sample::float(labels, 0, 1234.5)) {
+    if let Ok(text) = template.expand_for(&Sample::float(labels, Timestamp::EPOCH, 1234.5)) {
         Limit::TEMPLATE_BYTES.check(text.len()).expect("a longer text is an error");
     }
 }

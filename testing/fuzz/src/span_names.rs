@@ -7,6 +7,7 @@ use tributary_span_names::{
     NamesInUse, ServiceNameSample, ServiceTemplates, TemplateMatcher, check_wildcards, propose,
     with_route,
 };
+use tributary_time::Timestamp;
 
 const FREE_BYTES: usize = 16 << 10;
 
@@ -26,7 +27,8 @@ pub fn check(data: &[u8]) {
     let in_use =
         NamesInUse { in_rules: names.clone().take(1).cloned().collect(), ..NamesInUse::default() };
     let mut known = ServiceTemplates::default();
-    let changes = propose(&sample, &known).into_changes(&known, &in_use, FREE_BYTES, 0);
+    let changes =
+        propose(&sample, &known).into_changes(&known, &in_use, FREE_BYTES, Timestamp::EPOCH);
     known.apply(changes.clone());
     assert!(!known.apply(changes) && known.bytes() <= FREE_BYTES);
     let matcher = TemplateMatcher::new(&known, true);

@@ -11,6 +11,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;
 use tributary_model::{DeltaSet, Labels, Tenant};
 use tributary_otlp::{Config, GroupTable, WalkError, Walked, Walker, WindowDeltas};
+use tributary_time::NanoTimestamp;
 
 use crate::counts::{self, Counts};
 use crate::seeds::{self, NOW_NS};
@@ -117,7 +118,7 @@ impl TestWalker {
     }
 
     fn walk(&mut self, bytes: &[u8]) -> Result<Answer, WalkError> {
-        let walked = self.walker.walk(bytes, &Tenant::default(), NOW_NS)?;
+        let walked = self.walker.walk(bytes, &Tenant::default(), NanoTimestamp::from_ns(NOW_NS))?;
         let mut gathered = WindowDeltas::default();
         gathered.merge(&self.config.layout, &walked.partial);
         let mut batches = gathered.batches(&[], 1, |_| 1, &self.groups);

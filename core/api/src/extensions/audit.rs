@@ -3,6 +3,7 @@
 use axum::extract::State;
 use axum::response::Response;
 use tributary_admin_proto::ListAuditRequest;
+use tributary_time::Timestamp;
 
 use crate::request::envelope::success;
 use crate::request::error::ApiError;
@@ -16,7 +17,7 @@ pub(crate) async fn list(
     let request = ListAuditRequest {
         tenant: parameters.get("tenant").unwrap_or_default().into(),
         search: parameters.get("search").unwrap_or_default().into(),
-        since_ms: parameters.time("start")?.unwrap_or(0),
+        since_ms: parameters.time("start")?.map_or(0, Timestamp::as_ms),
         limit: parameters.limit()? as u64,
     };
     success(api.storage().control.list_audit(&request), &[], &[])

@@ -7,10 +7,10 @@ use tributary_model::{METRIC_NAME, Tenant};
 use tributary_query::report::QueryDescription;
 use tributary_query::span_series::WithOldSeries;
 use tributary_query::{Error as QueryError, parse_selector};
-use tributary_runtime::DAY_MS;
 use tributary_store::Matcher;
+use tributary_time::{Millis, Timestamp};
 
-use super::regions::{complete_to_ms, own_regions};
+use super::regions::{complete_to, own_regions};
 use crate::request::envelope::success;
 use crate::request::error::ApiError;
 use crate::request::params::Parameters;
@@ -18,9 +18,9 @@ use crate::request::tenant_api::TenantApi;
 use crate::request::units;
 use crate::state::Api;
 
-const DEFAULT_RANGE_MS: i64 = 3_600_000;
+const DEFAULT_RANGE: Millis = Millis::HOUR;
 /// The longest time range of a request, and its largest offset: 100 years.
-const MAX_RANGE_MS: i64 = 36_600 * DAY_MS;
+const MAX_RANGE: Millis = Millis::from_days(36_600);
 const MAX_HEATMAP_STEPS: i64 = 2000;
 
 pub(crate) async fn services(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
@@ -48,16 +48,16 @@ pub(crate) async fn causes(api: TenantApi, parameters: Parameters) -> Result<Res
 pub(crate) async fn heatmap(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let period = period(&api, &parameters)?;
     let matchers = matchers(&parameters)?;
-    let step_ms = units::duration_ms("step", parameters.get("step").unwrap_or("1m"))?;
-    let steps = period.length_ms().checked_div(step_ms).unwrap_or(0);
+    let step = units::duration("step", parameters.get("step").unwrap_or("1m"))?;
+    let steps = if step == Millis::ZERO { 0 } else { period.length() / step };
     if !(1..=MAX_HEATMAP_STEPS).contains(&steps) {
         let problem = format!("the range has to have 1 to {MAX_HEATMAP_STEPS} steps");
         return Err(ApiError::bad_parameter("step", problem));
     }
-    let period = Period { end_ms: period.start_ms + steps * step_ms, ..period };
+    let period = Period { end: period.start + steps * step, ..period };
     let source = &WithOldSeries(&api.storage().source);
     let reader = Reader { source, ..reader(&api, matchers).await? };
-    let heatmap = Box::pin(tributary_incidents::heatmap(&reader, period, step_ms)).await?;
+    let heatmap = Box::pin(tributary_incidents::heatmap(&reader, period, step)).await?;
     success(heatmap, &reader.into_warnings(), &[])
 }
 
@@ -86,10 +86,9 @@ async fn explain(
     let period = period(api, parameters)?;
     let matchers = matchers(parameters)?;
     let service = parameters.all("service").next();
-    let offset_ms =
-        parameters.get("offset").map(|text| units::duration_ms("offset", text)).transpose()?;
-    if offset_ms.is_some_and(|offset_ms| !(period.length_ms()..=MAX_RANGE_MS).contains(&offset_ms))
-    {
+    let offset =
+        parameters.get("offset").map(|text| units::duration("offset", text)).transpose()?;
+    if offset.is_some_and(|offset| !(period.length()..=MAX_RANGE).contains(&offset)) {
         return Err(ApiError::bad_parameter(
             "offset",
             "it has to be at least as long as the range, and at most 100 years",
@@ -98,19 +97,18 @@ async fn explain(
     let reader = reader(api, matchers).await?;
     let records = api.storage().rules.incidents(api.tenant());
     let explanation =
-        tributary_incidents::explain(&reader, service, period, offset_ms, &records).await?;
+        tributary_incidents::explain(&reader, service, period, offset, &records).await?;
     Ok((explanation, reader.into_warnings()))
 }
 
 pub(super) fn period(api: &TenantApi, parameters: &Parameters) -> Result<Period, ApiError> {
-    let end_ms =
-        parameters.time("end")?.unwrap_or(api.now_ms()).clamp(0, api.now_ms() + MAX_RANGE_MS);
-    let start_ms =
-        parameters.time("start")?.unwrap_or(end_ms - DEFAULT_RANGE_MS).max(end_ms - MAX_RANGE_MS);
-    if start_ms >= end_ms {
+    let end =
+        parameters.time("end")?.unwrap_or(api.now()).clamp(Timestamp::EPOCH, api.now() + MAX_RANGE);
+    let start = parameters.time("start")?.unwrap_or(end - DEFAULT_RANGE).max(end - MAX_RANGE);
+    if start >= end {
         return Err(ApiError::bad_parameter("end", "it has to be after the start"));
     }
-    Ok(Period { start_ms, end_ms })
+    Ok(Period { start, end })
 }
 
 pub(super) fn matchers(parameters: &Parameters) -> Result<Vec<Matcher>, ApiError> {
@@ -136,13 +134,13 @@ async fn reader(api: &TenantApi, matchers: Vec<Matcher>) -> Result<Reader<'_>, Q
     let is_selected = |region: &str| {
         matchers.iter().all(|matcher| matcher.name() != "region" || matcher.matches(region))
     };
-    let complete_to_ms = complete_to_ms(api, &own_regions(api, is_selected).await?).await?;
+    let complete_to = complete_to(api, &own_regions(api, is_selected).await?).await?;
     Ok(Reader {
         source: &api.storage().source,
         tenant: api.tenant(),
         naming: &api.storage().naming,
         matchers,
-        complete_to_ms,
+        complete_to,
         warnings: Default::default(),
     })
 }

@@ -3,6 +3,7 @@
 use axum::response::Response;
 use serde::Serialize;
 use tributary_incidents::{ChangeSummary, Examination, Incident, Period};
+use tributary_time::Timestamp;
 use ts_rs::TS;
 
 use super::changes::{matchers, period};
@@ -28,7 +29,7 @@ pub(crate) struct IncidentList {
 pub(crate) async fn list(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let mut period = period(&api, &parameters)?;
     if parameters.get("start").is_none() {
-        period.start_ms = 0;
+        period.start = Timestamp::EPOCH;
     }
     let matchers = matchers(&parameters)?;
     let rules = &api.storage().rules;
@@ -44,8 +45,8 @@ pub(crate) async fn list(api: TenantApi, parameters: Parameters) -> Result<Respo
         changes = record.changes(&[]);
         severity = record.alert_labels.get("severity").map(String::from);
         period = Period {
-            start_ms: record.incident.since,
-            end_ms: record.incident.until.unwrap_or(i64::MAX),
+            start: record.incident.since,
+            end: record.incident.until.unwrap_or(Timestamp::MAX),
         };
     } else {
         let node = parameters.all("service").next();

@@ -7,7 +7,8 @@ use serde::Serialize;
 use tributary_model::rfc3339;
 use tributary_query::span_series::WithOldSeries;
 use tributary_rules::format_duration;
-use tributary_rules::slo::{self, Budget, PERIOD_MS};
+use tributary_rules::slo::{self, Budget, PERIOD};
+use tributary_time::Timestamp;
 use ts_rs::TS;
 
 use crate::request::envelope::success;
@@ -51,7 +52,8 @@ struct ErrorBudget<'a> {
 }
 
 pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let to_ms = parameters.time("time")?.unwrap_or_else(|| api.now_ms()).clamp(0, api.now_ms());
+    let to =
+        parameters.time("time")?.unwrap_or_else(|| api.now()).clamp(Timestamp::EPOCH, api.now());
     let storage = api.storage();
     let tenant = api.tenant();
     let objectives = storage.rules.objectives(tenant);
@@ -59,12 +61,12 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
         objectives.map_err(|error| ApiError::new(ApiErrorKind::Internal, error.to_string()))?;
     let service = parameters.all("service").next();
     let source = WithOldSeries(&storage.source);
-    let read = slo::budgets(&source, tenant, &storage.naming, &objectives, service, to_ms);
+    let read = slo::budgets(&source, tenant, &storage.naming, &objectives, service, to);
     let (budgets, warnings) = Box::pin(read).await?;
     let mut infos = BTreeSet::new();
     let objectives: Vec<_> = budgets.iter().map(|budget| {
         let Budget { service, objective, requests, bad, bad_range: [least, most], seen } = budget;
-        let within = objective.within_ms.map(format_duration);
+        let within = objective.within.map(format_duration);
         if least < most && let Some(within) = &within {
             infos.insert(format!(
                 "the number of requests above {within} is an estimate, since that time lies inside a bucket of the histogram"
@@ -86,10 +88,7 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
             within,
         }
     }).collect();
-    let data = ErrorBudgets {
-        from: rfc3339::format(to_ms - PERIOD_MS),
-        to: rfc3339::format(to_ms),
-        objectives,
-    };
+    let data =
+        ErrorBudgets { from: rfc3339::format(to - PERIOD), to: rfc3339::format(to), objectives };
     success(data, &warnings, &infos.into_iter().collect::<Vec<_>>())
 }

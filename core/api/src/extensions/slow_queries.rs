@@ -25,7 +25,7 @@ pub(crate) async fn list(api: TenantApi) -> Result<Response, ApiError> {
     let slow_queries = &api.options().slow_queries;
     let list = SlowQueryList {
         threshold_seconds: slow_queries.threshold().map(|threshold| threshold.as_secs_f64()),
-        queries: slow_queries.latest(api.tenant(), api.now_ms()),
+        queries: slow_queries.latest(api.tenant(), api.now()),
     };
     success(list, &[], &[])
 }

@@ -20,6 +20,7 @@ use tributary_query::report::TARGET;
 use tributary_query::span_series::whole_groups;
 use tributary_raft::AuditScope;
 use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, TimeRange};
+use tributary_time::{Millis, Timestamp};
 
 use super::discover::selectors;
 use crate::request::error::{ApiError, ApiErrorKind};
@@ -28,7 +29,7 @@ use crate::request::tenant_api::TenantApi;
 
 /// How far in the future the time range of a delete may end. No stored data is later, and the store
 /// can forget a delete once all data in its range has expired.
-const MAX_AHEAD_MS: i64 = 24 * 3600 * 1000;
+const MAX_AHEAD: Millis = Millis::DAY;
 /// The most attempts at one delete. It is retried, since a shard may recover from a disk error.
 const MAX_ATTEMPTS: usize = 3;
 
@@ -37,15 +38,16 @@ pub(crate) async fn delete_series(
     scope: Option<Extension<Arc<AuditScope>>>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    let start = parameters.time("start")?.unwrap_or(i64::MIN);
-    let end = parameters.time("end")?.unwrap_or(i64::MAX);
+    let start = parameters.time("start")?.unwrap_or(Timestamp::MIN);
+    let end = parameters.time("end")?.unwrap_or(Timestamp::MAX);
     if end < start {
         let problem = "end timestamp must not be before start timestamp";
         return Err(ApiError::bad_parameter("end", problem));
     }
-    let latest = api.now_ms().saturating_add(MAX_AHEAD_MS);
-    let windows_range = TimeRange { from_ms: start.min(latest), to_ms: end.min(latest) };
-    let samples_range = TimeRange { from_ms: start.saturating_sub(1).min(latest), ..windows_range };
+    let latest = api.now().saturating_add(MAX_AHEAD);
+    let windows_range = TimeRange { from: start.min(latest), to: end.min(latest) };
+    let samples_range =
+        TimeRange { from: start.saturating_sub(Millis::ONE).min(latest), ..windows_range };
     // All selectors are checked before anything is deleted.
     let mut deletes = Vec::new();
     let selectors = selectors(&parameters)?;
@@ -84,7 +86,7 @@ fn audit_event(selectors: &[Vec<Matcher>], range: TimeRange) -> AuditEvent {
     };
     let mut texts: Vec<_> = selectors.iter().map(text).collect();
     texts.sort_by_key(String::len);
-    let [from, to] = [range.from_ms, range.to_ms].map(|ms| rfc3339::format(ms.max(0)));
+    let [from, to] = [range.from, range.to].map(|time| rfc3339::format(time.max(Timestamp::EPOCH)));
     let details = format!("from {from} to {to}, selectors={}: {}", texts.len(), texts.join(" "));
     let event = AuditEvent::new("series.delete", &details);
     if event.details != details {

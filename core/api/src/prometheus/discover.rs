@@ -2,7 +2,7 @@
 //!
 //! Without `start` and `end` they search all stored data, as in Prometheus. They read the index, so
 //! a range is extended to whole days. Times are limited to the range in which data can exist, from
-//! 1970 to [`FUTURE_MS`] after now.
+//! 1970 to [`FUTURE`] after now.
 
 use std::collections::BTreeSet;
 
@@ -13,6 +13,7 @@ use tributary_query::json::Metric;
 use tributary_query::parse_selectors;
 use tributary_query::source::{LabelsRequest, Selection};
 use tributary_store::{Listing, ListingSubject, Matcher};
+use tributary_time::{Millis, Timestamp};
 
 use super::label_name::label_name;
 use crate::request::envelope::{success_list, truncate, write_json};
@@ -21,7 +22,7 @@ use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
 
 /// How far in the future a stored sample can be, and so the end of a search without `end`.
-const FUTURE_MS: i64 = 3_600_000;
+const FUTURE: Millis = Millis::HOUR;
 
 pub(crate) async fn names(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let (found, warnings) = find(&api, &parameters, ListingSubject::Names).await?;
@@ -89,8 +90,8 @@ pub(crate) fn selectors(parameters: &Parameters) -> Result<Vec<Vec<Matcher>>, Ap
 }
 
 fn selections(api: &TenantApi, parameters: &Parameters) -> Result<Vec<Selection>, ApiError> {
-    let latest = api.now_ms() + FUTURE_MS;
-    let start = parameters.time("start")?.unwrap_or(0);
+    let latest = api.now() + FUTURE;
+    let start = parameters.time("start")?.unwrap_or(Timestamp::EPOCH);
     let end = parameters.time("end")?.unwrap_or(latest);
     if end < start && parameters.get("end").is_some() {
         let problem = "end timestamp must not be before start timestamp";
@@ -104,8 +105,8 @@ fn selections(api: &TenantApi, parameters: &Parameters) -> Result<Vec<Selection>
         tenant: api.tenant().clone(),
         matchers,
         // The start of a selection is exclusive.
-        start: start.clamp(0, latest) - 1,
-        end: end.clamp(0, latest),
+        start: start.clamp(Timestamp::EPOCH, latest) - Millis::ONE,
+        end: end.clamp(Timestamp::EPOCH, latest),
     });
     Ok(selections.collect())
 }

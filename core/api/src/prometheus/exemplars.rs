@@ -4,6 +4,7 @@ use axum::response::Response;
 use tributary_query::json::ExemplarsJson;
 use tributary_query::selectors;
 use tributary_query::source::{ExemplarSet, Selection};
+use tributary_time::{Millis, Timestamp};
 
 use crate::request::envelope::{success_list, write_json};
 use crate::request::error::ApiError;
@@ -11,9 +12,9 @@ use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
 
 pub(crate) async fn query(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let now_ms = api.now_ms();
-    let start = parameters.time("start")?.unwrap_or(0);
-    let end = parameters.time("end")?.unwrap_or(now_ms);
+    let now = api.now();
+    let start = parameters.time("start")?.unwrap_or(Timestamp::EPOCH);
+    let end = parameters.time("end")?.unwrap_or(now);
     if end < start {
         let problem = "end timestamp must not be before start timestamp";
         return Err(ApiError::bad_parameter("end", problem));
@@ -23,7 +24,7 @@ pub(crate) async fn query(api: TenantApi, parameters: Parameters) -> Result<Resp
     let mut found = ExemplarSet::default();
     for matchers in matchers {
         let tenant = api.tenant().clone();
-        let start = start.max(0) - 1;
+        let start = start.max(Timestamp::EPOCH) - Millis::ONE;
         let selection = Selection { tenant, matchers, start, end };
         let selected = api.source().exemplars(&selection).await?;
         found.series.extend(selected.series);

@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response};
 use tributary_model::{Labels, escape_value};
 use tributary_query::Sample;
 use tributary_query::json::Float;
+use tributary_time::Timestamp;
 
 use super::discover::selectors;
 use crate::request::error::{ApiError, ApiErrorKind};
@@ -22,7 +23,7 @@ pub(crate) async fn federate(api: TenantApi, parameters: Parameters) -> Result<R
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
     }
     let engine = api.engine();
-    let now = api.now_ms();
+    let now = api.now();
     let mut found = BTreeMap::new();
     for matchers in selectors {
         let samples = engine.latest(api.source(), api.tenant(), matchers, now).await?;
@@ -35,11 +36,11 @@ pub(crate) async fn federate(api: TenantApi, parameters: Parameters) -> Result<R
 }
 
 /// Writes all series of a metric together, as the format requires.
-fn text(found: BTreeMap<Labels, (i64, f64)>) -> Body {
+fn text(found: BTreeMap<Labels, (Timestamp, f64)>) -> Body {
     let mut by_name: BTreeMap<String, Vec<Sample>> = BTreeMap::new();
-    for (labels, (time_ms, value)) in found {
+    for (labels, (time, value)) in found {
         if let Some(name) = labels.get("__name__").map(valid_name) {
-            by_name.entry(name).or_default().push(Sample::float(labels, time_ms, value));
+            by_name.entry(name).or_default().push(Sample::float(labels, time, value));
         }
     }
     let samples = by_name.into_values().flat_map(|samples| samples.into_iter().enumerate());
@@ -69,7 +70,7 @@ fn write_line(index: usize, sample: Sample, out: &mut Vec<u8>) {
     if labels.get("instance").is_none() {
         text.push_str("instance=\"\"");
     }
-    let _ = writeln!(text, "}} {} {time}", Float(value));
+    let _ = writeln!(text, "}} {} {}", Float(value), time.as_ms());
     out.extend_from_slice(text.as_bytes());
 }
 

@@ -10,6 +10,7 @@ use serde::Serialize;
 use tributary_model::{METRIC_NAME, Metadata, Naming};
 use tributary_query::source::{LabelsRequest, ListedLabels, Selection};
 use tributary_store::{ListingSubject, MatchOp, Matcher};
+use tributary_time::Millis;
 
 use crate::request::envelope::success;
 use crate::request::error::ApiError;
@@ -17,7 +18,7 @@ use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
 
 /// How far back to search for stored metadata. It is stored again once a day.
-const LOOKBACK_MS: i64 = 2 * 24 * 3600 * 1000;
+const LOOKBACK: Millis = Millis::from_days(2);
 
 #[derive(Serialize)]
 struct MetadataEntry {
@@ -42,11 +43,11 @@ pub(crate) async fn metadata(api: TenantApi, parameters: Parameters) -> Result<R
     };
     let series = [equal(METRIC_NAME, Metadata::SERIES)];
     let matchers = series.into_iter().chain(metric_name.map(|name| equal(Metadata::METRIC, name)));
-    let now = api.now_ms();
+    let now = api.now();
     let selection = Selection {
         tenant: api.tenant().clone(),
         matchers: matchers.collect(),
-        start: now - LOOKBACK_MS,
+        start: now - LOOKBACK,
         end: now,
     };
     let request = LabelsRequest { selection, subject: ListingSubject::Series, limit: usize::MAX };

@@ -8,6 +8,7 @@ use tributary_query::report::{QueryDescription, TARGET, current_report};
 use tributary_query::{
     Engine, Error as QueryError, OnLarge, Params, QueryResult, SampleCounts, Steps, Value, json,
 };
+use tributary_time::Millis;
 
 use super::stats::Stats;
 use crate::request::admission::Admitted;
@@ -24,7 +25,7 @@ pub(crate) async fn instant(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let request = QueryRequest::new(&api, admitted, &parameters)?;
-    let time = parameters.time("time")?.unwrap_or_else(|| api.now_ms());
+    let time = parameters.time("time")?.unwrap_or_else(|| api.now());
     let source = api.source();
     let tenant = api.tenant();
     let work = request.engine.instant(source, tenant, &request.query, time, &request.params);
@@ -69,7 +70,7 @@ async fn run_for_stats(
         let steps = parse_steps(&parameters)?;
         (steps, engine.range(api.source(), api.tenant(), query, steps, params))
     } else {
-        let time = parameters.time("time")?.unwrap_or_else(|| api.now_ms());
+        let time = parameters.time("time")?.unwrap_or_else(|| api.now());
         (Steps::instant(time), engine.instant(api.source(), api.tenant(), query, time, params))
     };
     request.stats(steps, work.await?.samples)
@@ -83,8 +84,8 @@ fn parse_steps(parameters: &Parameters) -> Result<Steps, ApiError> {
         let problem = "end timestamp must not be before start time";
         return Err(ApiError::bad_parameter("end", problem));
     }
-    let step = units::duration_ms("step", required("step"))?;
-    if step <= 0 {
+    let step = units::duration("step", required("step"))?;
+    if step <= Millis::ZERO {
         let problem = "zero or negative query resolution step widths are not accepted. Try a \
                        positive integer";
         return Err(ApiError::bad_parameter("step", problem));
@@ -115,8 +116,8 @@ impl QueryRequest {
         }
         let latency_offset = parameters.get("latency_offset");
         let latency_offset =
-            latency_offset.map(|text| units::duration_ms("latency_offset", text)).transpose()?;
-        if latency_offset.is_some_and(|ms| ms != 0) {
+            latency_offset.map(|text| units::duration("latency_offset", text)).transpose()?;
+        if latency_offset.is_some_and(|offset| offset != Millis::ZERO) {
             let problem =
                 "only 0 is supported: it includes the latest data, which may not be complete yet";
             return Err(ApiError::bad_parameter("latency_offset", problem));

@@ -103,8 +103,8 @@ impl<'a> Filter<'a> {
     ) -> Option<RuleGroupSummary<'a>> {
         let group = &scheduled.group;
         let evaluated = state
-            .evaluated_ms
-            .map_or(NEVER.into(), |time_ms| rfc3339::format(time_ms + group.query_offset_ms));
+            .evaluated_at
+            .map_or(NEVER.into(), |time| rfc3339::format(time + group.query_offset));
         let is_named =
             self.is_named("file[]", &scheduled.file) && self.is_named("rule_group[]", &group.name);
         let rules = group.rules.iter().filter(|rule| is_named && self.passes(rule));
@@ -118,7 +118,7 @@ impl<'a> Filter<'a> {
             name: &group.name,
             file: &scheduled.file,
             rules,
-            interval: Seconds(group.interval_ms),
+            interval: Seconds(group.interval),
             limit: group.limit,
             evaluation_time: state.seconds.into(),
             last_evaluation: evaluated,
@@ -152,8 +152,8 @@ impl<'a> Filter<'a> {
         let worst = alerts().filter_map(Alert::state).min().unwrap_or("inactive");
         let kind = rule.alerting.as_ref().map(|alerting| RuleKind::Alerting {
             state: if state.is_some() { worst } else { "unknown" },
-            duration: Seconds(alerting.pending_ms),
-            keep_firing_for: Seconds(alerting.keep_firing_ms),
+            duration: Seconds(alerting.pending),
+            keep_firing_for: Seconds(alerting.keep_firing),
             annotations: alerting
                 .annotations
                 .iter()
@@ -187,9 +187,9 @@ fn alert(alert: &Alert) -> Option<AlertSummary<'_>> {
         labels: &alert.labels,
         annotations: &alert.annotations,
         state: alert.state()?,
-        active_at: rfc3339::format(alert.active_ms),
+        active_at: rfc3339::format(alert.active_at),
         value: alert.value_text(),
-        keep_firing_since: alert.keep_firing_since_ms.map(rfc3339::format),
+        keep_firing_since: alert.keep_firing_since.map(rfc3339::format),
     })
 }
 

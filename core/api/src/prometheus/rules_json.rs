@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use tributary_model::Labels;
 use tributary_query::json::Seconds;
+use tributary_time::Millis;
 use ts_rs::TS;
 
 #[derive(Serialize, TS)]
@@ -23,7 +24,7 @@ pub(crate) struct RuleGroupSummary<'a> {
     pub(super) file: &'a str,
     pub(super) rules: Vec<RuleSummary<'a>>,
     #[ts(type = "number")]
-    pub(super) interval: Seconds,
+    pub(super) interval: Seconds<Millis>,
     pub(super) limit: usize,
     pub(super) evaluation_time: f64,
     pub(super) last_evaluation: String,
@@ -54,9 +55,9 @@ pub(crate) enum RuleKind<'a> {
     Alerting {
         state: &'a str,
         #[ts(type = "number")]
-        duration: Seconds,
+        duration: Seconds<Millis>,
         #[ts(type = "number")]
-        keep_firing_for: Seconds,
+        keep_firing_for: Seconds<Millis>,
         annotations: BTreeMap<&'a str, &'a str>,
         /// The alerts, unless the request has `exclude_alerts`.
         alerts: Option<Vec<AlertSummary<'a>>>,

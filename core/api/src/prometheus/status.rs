@@ -112,12 +112,12 @@ pub(crate) async fn flags(State(api): State<Api>) -> Result<Response, ApiError> 
 
 /// Returns runtime information, without Prometheus's fields about the Go runtime.
 pub(crate) async fn runtime_info(State(api): State<Api>) -> Result<Response, ApiError> {
-    let started = rfc3339::format(api.started_ms());
+    let started = rfc3339::format(api.started());
     let folder = std::env::current_dir().unwrap_or_default();
     let data = RuntimeInfo {
         start_time: &started,
         cwd: &folder.to_string_lossy(),
-        server_time: rfc3339::format(api.now_ms()),
+        server_time: rfc3339::format(api.now()),
         // The configuration is read once, at startup.
         reload_config_success: true,
         last_config_time: &started,

@@ -95,7 +95,7 @@ fn active(target: &ProbedTarget) -> ActiveTarget<'_> {
         scrape_url: url.clone(),
         global_url: url,
         last_error: &target.last_error,
-        last_scrape: target.last_probe_ms.map_or_else(|| NEVER.to_owned(), rfc3339::format),
+        last_scrape: target.last_probe.map_or_else(|| NEVER.to_owned(), rfc3339::format),
         last_scrape_duration: target.last_duration.as_secs_f64(),
         health: target.health,
         scrape_interval: interval,

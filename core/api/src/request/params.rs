@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tributary_http::{BodyError, read_body};
 use tributary_model::Limit;
 use tributary_query::report::QueryDescription;
-use tributary_query::source::TimeMs;
+use tributary_time::Timestamp;
 
 use super::error::{ApiError, ApiErrorKind};
 use super::units;
@@ -37,7 +37,7 @@ impl Parameters {
         self.0.iter().filter(move |(n, _)| n == name).map(|(_, value)| value.as_str())
     }
 
-    pub(crate) fn time(&self, name: &str) -> Result<Option<TimeMs>, ApiError> {
+    pub(crate) fn time(&self, name: &str) -> Result<Option<Timestamp>, ApiError> {
         self.get(name).map(|text| units::time(name, text)).transpose()
     }
 
@@ -80,9 +80,9 @@ pub(crate) fn describe(head: &Parts, form: &[u8]) -> QueryDescription {
     let path = head.uri.path();
     let query = first_of(&["query"]).map_or_else(|| with_selection(path, &pairs).into(), Cow::from);
     QueryDescription {
-        start_ms: first_of(&["start"]).and_then(|text| units::time("start", text).ok()),
-        end_ms: first_of(&["end", "time"]).and_then(|text| units::time("end", text).ok()),
-        step_ms: first_of(&["step"]).and_then(|text| units::duration_ms("step", text).ok()),
+        start: first_of(&["start"]).and_then(|text| units::time("start", text).ok()),
+        end: first_of(&["end", "time"]).and_then(|text| units::time("end", text).ok()),
+        step: first_of(&["step"]).and_then(|text| units::duration("step", text).ok()),
         ..QueryDescription::new(path, &query)
     }
 }

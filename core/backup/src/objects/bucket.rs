@@ -15,6 +15,7 @@ use tracing::warn;
 use tributary_access::Cipher;
 use tributary_runtime::{Backoff, Metric, metrics, off_runtime_if_large};
 use tributary_store::export::{FileSum, Manifest, Part};
+use tributary_time::{Millis, Timestamp};
 
 use super::key::{EncryptionKeys, encrypt};
 use super::log_object::{self, LogIndex, LogSection};
@@ -189,15 +190,17 @@ impl Bucket {
     /// The log objects between two times, both included, with their sizes. The oldest comes first.
     pub(crate) async fn list_log(
         &self,
-        from_ms: i64,
-        until_ms: i64,
+        from: Timestamp,
+        until: Timestamp,
     ) -> Result<Vec<(LogName, u64)>> {
-        let before = LogName { time_ms: from_ms.max(1) - 1, random: u64::MAX };
+        let before = LogName {
+            time: from.max(Timestamp::EPOCH + Millis::ONE) - Millis::ONE,
+            random: u64::MAX,
+        };
         let listed =
             self.sorted(|| self.store.list_with_offset(Some(&LOG.into()), &path(before))).await?;
-        let until =
-            listed.into_iter().take_while(|(name, _): &(LogName, _)| name.time_ms <= until_ms);
-        Ok(until.map(|(name, object)| (name, object.size)).collect())
+        let wanted = listed.into_iter().take_while(|(name, _): &(LogName, _)| name.time <= until);
+        Ok(wanted.map(|(name, object)| (name, object.size)).collect())
     }
 
     pub(crate) fn read_log(

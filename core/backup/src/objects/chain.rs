@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tributary_proto::{ShardId, Timeline};
+use tributary_time::Timestamp;
 
 use super::log_object::EntryRange;
 use super::log_tail::LogTail;
@@ -22,11 +23,11 @@ pub(crate) struct Chain {
     /// The number of log entries that the shard has at the end of the chain.
     pub(crate) entries: u64,
     /// The time of the object that holds the chain's last entry.
-    pub(crate) time_ms: i64,
+    pub(crate) time: Timestamp,
     /// The furthest position that the shard is known to have reached.
     expected: (Timeline, u64),
     /// The time of the last log object whose content is unknown.
-    unreadable_ms: Option<i64>,
+    last_unreadable: Option<Timestamp>,
 }
 
 impl Chain {
@@ -36,23 +37,23 @@ impl Chain {
             table_bytes,
             newest_tables,
             entries: tables.entries,
-            time_ms: tables.time_ms,
+            time: tables.time,
             expected: (newest_tables.timeline, newest_tables.entries),
-            unreadable_ms: None,
+            last_unreadable: None,
         }
     }
 
-    /// Extends the chain by a range of entries from a log object with the time `time_ms`. Returns
+    /// Extends the chain by a range of entries from a log object with the time `time`. Returns
     /// false if the range begins beyond the end of the chain, so that it has to be offered again
     /// later.
-    pub(super) fn extend(&mut self, range: EntryRange, time_ms: i64) -> bool {
+    pub(super) fn extend(&mut self, range: EntryRange, time: Timestamp) -> bool {
         if range.timeline != self.tables.timeline || range.end <= self.entries {
             return true;
         }
         let follows = range.first <= self.entries;
         if follows {
             self.entries = range.end;
-            self.time_ms = self.time_ms.max(time_ms);
+            self.time = self.time.max(time);
         }
         follows
     }
@@ -81,13 +82,13 @@ impl Chain {
             && self.tail_from(self.tables.entries).wants(range.timeline, range.first..range.end)
     }
 
-    pub(super) fn note_unreadable(&mut self, time_ms: i64) {
-        self.unreadable_ms = self.unreadable_ms.max(Some(time_ms));
+    pub(super) fn note_unreadable(&mut self, time: Timestamp) {
+        self.last_unreadable = self.last_unreadable.max(Some(time));
     }
 
     /// Whether the shard had, or may have had, later entries than the chain.
     pub(crate) fn has_gap(&self) -> bool {
         (self.tables.timeline, self.entries) < self.expected
-            || self.unreadable_ms > Some(self.time_ms)
+            || self.last_unreadable > Some(self.time)
     }
 }

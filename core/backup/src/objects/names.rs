@@ -4,10 +4,11 @@
 use std::fmt;
 
 use tributary_proto::{ShardId, Timeline};
+use tributary_time::{Millis, Timestamp};
 
-/// The greatest difference between the clocks of two cores that is allowed for, in milliseconds. It
-/// matters because cores put their own times into the names.
-pub(crate) const MAX_CLOCK_OFFSET_MS: i64 = 10 * 60_000;
+/// The greatest difference between the clocks of two cores that is allowed for. It matters because
+/// cores put their own times into the names.
+pub(crate) const MAX_CLOCK_OFFSET: Millis = Millis::from_mins(10);
 
 pub(crate) trait ObjectName: fmt::Display + Ord + Sized {
     /// Parses the path of an object. Returns `None` if the object is not of this kind. Such objects
@@ -18,19 +19,19 @@ pub(crate) trait ObjectName: fmt::Display + Ord + Sized {
 /// The name of an object that makes earlier ones of its kind unnecessary, except for a restore of
 /// an earlier time.
 pub(crate) trait Dated: Ord {
-    fn time_ms(&self) -> i64;
+    fn time(&self) -> Timestamp;
 }
 
 /// The newest of the objects that existed at a time. A later timeline wins, since cores of an
 /// earlier one may have gone on.
-pub(crate) fn newest_until<N: Dated>(names: &[N], until_ms: i64) -> Option<&N> {
-    names.iter().filter(|name| name.time_ms() <= until_ms).max()
+pub(crate) fn newest_until<N: Dated>(names: &[N], until: Timestamp) -> Option<&N> {
+    names.iter().filter(|name| name.time() <= until).max()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LogName {
     /// A time by which all entries in the object had been committed.
-    pub(crate) time_ms: i64,
+    pub(crate) time: Timestamp,
     pub(crate) random: u64,
 }
 
@@ -42,10 +43,10 @@ pub(crate) struct ManifestName {
     /// independently of clocks.
     pub(crate) entries: u64,
     /// A time by which all entries in the tables had been committed.
-    pub(crate) time_ms: i64,
+    pub(crate) time: Timestamp,
     /// The time from which log objects are needed to continue the tables. No earlier log object has
     /// later entries of the shard.
-    pub(crate) log_from_ms: i64,
+    pub(crate) log_from: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,7 +60,7 @@ pub(crate) struct StateName {
     /// The folder of the object, which says what it holds: [`METADATA`] or [`RULES`].
     pub(crate) folder: &'static str,
     pub(crate) generation: u16,
-    pub(crate) time_ms: i64,
+    pub(crate) time: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,50 +97,52 @@ fn parts<'a, const N: usize>(path: &'a str, folder: &str) -> Option<[&'a str; N]
         .ok()
 }
 
+fn parse_time(text: &str) -> Option<Timestamp> {
+    text.parse().ok().map(Timestamp::from_ms)
+}
+
 impl fmt::Display for LogName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{LOG}/{:013}-{:016x}", self.time_ms, self.random)
+        write!(f, "{LOG}/{:013}-{:016x}", self.time.as_ms(), self.random)
     }
 }
 
 impl ObjectName for LogName {
     fn parse(path: &str) -> Option<Self> {
-        let [time_ms, random] = parts(path, LOG)?;
-        Some(LogName {
-            time_ms: time_ms.parse().ok()?,
-            random: u64::from_str_radix(random, 16).ok()?,
-        })
+        let [time, random] = parts(path, LOG)?;
+        Some(LogName { time: parse_time(time)?, random: u64::from_str_radix(random, 16).ok()? })
     }
 }
 
 impl fmt::Display for ManifestName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ManifestName { shard, timeline: Timeline(timeline), time_ms, entries, log_from_ms } =
-            *self;
+        let ManifestName { shard, timeline: Timeline(timeline), time, entries, log_from } = *self;
         write!(
             f,
-            "{}/{timeline}-{time_ms:013}-{entries}-{log_from_ms:013}",
-            shard_folder(MANIFESTS, shard)
+            "{}/{timeline}-{:013}-{entries}-{:013}",
+            shard_folder(MANIFESTS, shard),
+            time.as_ms(),
+            log_from.as_ms()
         )
     }
 }
 
 impl ObjectName for ManifestName {
     fn parse(path: &str) -> Option<Self> {
-        let [shard, timeline, time_ms, entries, log_from_ms] = parts(path, MANIFESTS)?;
+        let [shard, timeline, time, entries, log_from] = parts(path, MANIFESTS)?;
         Some(ManifestName {
             shard: ShardId(shard.parse().ok()?),
             timeline: Timeline(timeline.parse().ok()?),
-            time_ms: time_ms.parse().ok()?,
+            time: parse_time(time)?,
             entries: entries.parse().ok()?,
-            log_from_ms: log_from_ms.parse().ok()?,
+            log_from: parse_time(log_from)?,
         })
     }
 }
 
 impl Dated for ManifestName {
-    fn time_ms(&self) -> i64 {
-        self.time_ms
+    fn time(&self) -> Timestamp {
+        self.time
     }
 }
 
@@ -161,25 +164,21 @@ impl ObjectName for TableName {
 
 impl fmt::Display for StateName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}-{:013}", self.folder, self.generation, self.time_ms)
+        write!(f, "{}/{}-{:013}", self.folder, self.generation, self.time.as_ms())
     }
 }
 
 impl ObjectName for StateName {
     fn parse(path: &str) -> Option<Self> {
         let folder = if path.starts_with(METADATA) { METADATA } else { RULES };
-        let [generation, time_ms] = parts(path, folder)?;
-        Some(StateName {
-            folder,
-            generation: generation.parse().ok()?,
-            time_ms: time_ms.parse().ok()?,
-        })
+        let [generation, time] = parts(path, folder)?;
+        Some(StateName { folder, generation: generation.parse().ok()?, time: parse_time(time)? })
     }
 }
 
 impl Dated for StateName {
-    fn time_ms(&self) -> i64 {
-        self.time_ms
+    fn time(&self) -> Timestamp {
+        self.time
     }
 }
 
@@ -225,13 +224,18 @@ mod tests {
     #[test]
     fn the_names_are_pinned() {
         let shard = ShardId(3);
-        let time_ms = 1_700_000_000_000;
-        check(LogName { time_ms, random: 255 }, "log/1700000000000-00000000000000ff");
-        let manifest =
-            ManifestName { shard, timeline: Timeline(2), time_ms, entries: 40, log_from_ms: 5 };
+        let time = Timestamp::from_ms(1_700_000_000_000);
+        check(LogName { time, random: 255 }, "log/1700000000000-00000000000000ff");
+        let manifest = ManifestName {
+            shard,
+            timeline: Timeline(2),
+            time,
+            entries: 40,
+            log_from: Timestamp::from_ms(5),
+        };
         check(manifest, "manifests/00003/2-1700000000000-40-0000000000005");
         check(TableName { shard, hash: 255 }, "tables/00003/000000000000000000000000000000ff");
-        check(StateName { folder: RULES, generation: 1, time_ms }, "rules/1-1700000000000");
+        check(StateName { folder: RULES, generation: 1, time }, "rules/1-1700000000000");
         check(GenerationName(1), "generations/1");
         check(RestoreName { generation: 1, is_finished: false }, "restores/1-begun");
         check(RestoreName { generation: 1, is_finished: true }, "restores/1-finished");

@@ -1,13 +1,16 @@
 //! What a backup remembers of the restores that were made from it. No IO.
 
 use serde::{Deserialize, Serialize};
+use tributary_time::Timestamp;
 
 /// A restore that has finished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RestoreRecord {
     pub(crate) generation: u16,
-    pub(crate) time_ms: i64,
-    pub(crate) until_ms: Option<i64>,
+    #[serde(rename = "time_ms")]
+    pub(crate) time: Timestamp,
+    #[serde(rename = "until_ms")]
+    pub(crate) until: Option<Timestamp>,
     pub(crate) next_backup: NextBackup,
 }
 
@@ -23,31 +26,35 @@ pub(crate) enum NextBackup {
 /// The time up to which the objects of a shard, or of the cluster metadata, belong to the cluster's
 /// history. What a restore has undone stays undone, even if its cluster was lost before it uploaded
 /// anything. `generation_at` returns the generation of the newest object at a time.
-pub(crate) fn valid_until_ms(
+pub(crate) fn valid_until(
     records: &[RestoreRecord],
-    mut until_ms: i64,
-    generation_at: impl Fn(i64) -> Option<u16>,
-) -> i64 {
+    mut until: Timestamp,
+    generation_at: impl Fn(Timestamp) -> Option<u16>,
+) -> Timestamp {
     for record in records.iter().rev() {
         if record.next_backup == NextBackup::Same
-            && record.time_ms <= until_ms
-            && generation_at(until_ms) < Some(record.generation)
+            && record.time <= until
+            && generation_at(until) < Some(record.generation)
         {
-            until_ms = until_ms.min(record.until_ms.unwrap_or(i64::MAX));
+            until = until.min(record.until.unwrap_or(Timestamp::MAX));
         }
     }
-    until_ms
+    until
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn at(ms: i64) -> Timestamp {
+        Timestamp::from_ms(ms)
+    }
+
     fn record(generation: u16, time_ms: i64, until_ms: i64) -> RestoreRecord {
         RestoreRecord {
             generation,
-            time_ms,
-            until_ms: Some(until_ms),
+            time: at(time_ms),
+            until: Some(at(until_ms)),
             next_backup: NextBackup::Same,
         }
     }
@@ -55,10 +62,10 @@ mod tests {
     #[test]
     fn a_point_in_time_holds_until_its_cluster_has_uploaded_or_is_undone_itself() {
         let records = [record(1, 50, 20), record(2, 70, 40)];
-        assert_eq!(valid_until_ms(&records, 60, |_| Some(0)), 20);
-        assert_eq!(valid_until_ms(&records, 60, |_| Some(1)), 60);
-        assert_eq!(valid_until_ms(&records, 45, |_| Some(0)), 45);
-        assert_eq!(valid_until_ms(&records, 99, |time_ms| Some((time_ms > 50).into())), 40);
+        assert_eq!(valid_until(&records, at(60), |_| Some(0)), at(20));
+        assert_eq!(valid_until(&records, at(60), |_| Some(1)), at(60));
+        assert_eq!(valid_until(&records, at(45), |_| Some(0)), at(45));
+        assert_eq!(valid_until(&records, at(99), |time| Some((time > at(50)).into())), at(40));
     }
 
     #[test]

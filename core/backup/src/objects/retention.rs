@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tributary_proto::ShardId;
-use tributary_runtime::DAY_MS;
+use tributary_raft::DeletionTime;
+use tributary_time::{Millis, Timestamp};
 
 use super::names::{Dated, ManifestName, newest_until};
 use crate::options::Options;
@@ -13,44 +14,53 @@ use crate::options::Options;
 #[derive(Clone, Copy)]
 pub(crate) struct Retention {
     /// The start of the period in which any point in time can be restored.
-    pub(crate) point_in_time_ms: i64,
+    pub(crate) point_in_time: Timestamp,
     /// The start of the period in which the first backup of each day can be restored.
-    daily_ms: i64,
+    daily: Timestamp,
 }
 
 impl Retention {
-    pub(crate) fn new(options: &Options, now_ms: i64) -> Self {
-        let ago = |period: Duration| now_ms.saturating_sub_unsigned(period.as_millis() as u64);
-        Retention { point_in_time_ms: ago(options.point_in_time), daily_ms: ago(options.daily) }
+    pub(crate) fn new(options: &Options, now: DeletionTime) -> Self {
+        let ago = |period| period_start(period, now.timestamp());
+        Retention { point_in_time: ago(options.point_in_time), daily: ago(options.daily) }
     }
 
     /// Divides the manifests of one shard, or the objects of one state, into those that stay and
     /// those that have expired. The newest one always stays.
     pub(crate) fn divide<N: Dated + Copy>(self, names: &[N]) -> (Vec<N>, Vec<N>) {
-        let base = newest_until(names, self.point_in_time_ms);
+        let base = newest_until(names, self.point_in_time);
         let mut by_time = names.to_vec();
-        by_time.sort_by_key(Dated::time_ms);
+        by_time.sort_by_key(Dated::time);
         let mut days = BTreeSet::new();
         by_time.into_iter().partition(|name| {
-            let day = day_of(name.time_ms());
-            let is_daily = days.insert(day) && day > day_of(self.daily_ms);
-            is_daily || name.time_ms() > self.point_in_time_ms || Some(name) == base
+            let day = day_of(name.time());
+            let is_daily = days.insert(day) && day > day_of(self.daily);
+            is_daily || name.time() > self.point_in_time || Some(name) == base
         })
     }
 
     /// The time before which no restore needs a log object.
-    pub(crate) fn log_from_ms(self, manifests: &[ManifestName]) -> i64 {
-        let shard_log_from_ms =
-            |names: &[ManifestName]| match newest_until(names, self.point_in_time_ms) {
-                Some(base) => base.log_from_ms,
-                None => names.iter().map(|name| name.log_from_ms).fold(i64::MAX, i64::min),
-            };
-        by_shard(manifests).values().map(|names| shard_log_from_ms(names)).min().unwrap_or(i64::MIN)
+    pub(crate) fn log_from(self, manifests: &[ManifestName]) -> Timestamp {
+        let shard_log_from = |names: &[ManifestName]| match newest_until(names, self.point_in_time)
+        {
+            Some(base) => base.log_from,
+            None => names.iter().map(|name| name.log_from).fold(Timestamp::MAX, Timestamp::min),
+        };
+        by_shard(manifests)
+            .values()
+            .map(|names| shard_log_from(names))
+            .min()
+            .unwrap_or(Timestamp::MIN)
     }
 }
 
-pub(crate) fn day_of(time_ms: i64) -> i64 {
-    time_ms.div_euclid(DAY_MS)
+/// The start of a retention period that ends at `now`.
+pub(crate) fn period_start(period: Duration, now: Timestamp) -> Timestamp {
+    now.saturating_sub(Millis::from_duration(period))
+}
+
+pub(crate) fn day_of(time: Timestamp) -> i64 {
+    time.as_ms().div_euclid(Millis::DAY.as_ms())
 }
 
 pub(crate) fn by_shard(manifests: &[ManifestName]) -> BTreeMap<ShardId, Vec<ManifestName>> {
@@ -63,23 +73,20 @@ pub(crate) fn by_shard(manifests: &[ManifestName]) -> BTreeMap<ShardId, Vec<Mani
 
 /// Returns the times of the daily backups: for each day, the time by which all `shards` had
 /// uploaded their first tables of that day. Days that lack a shard are omitted.
-pub(crate) fn daily_moments(manifests: &[ManifestName], shards: u16) -> Vec<i64> {
-    let mut days = BTreeMap::<_, BTreeMap<_, i64>>::new();
+pub(crate) fn daily_moments(manifests: &[ManifestName], shards: u16) -> Vec<Timestamp> {
+    let mut days = BTreeMap::<_, BTreeMap<_, Timestamp>>::new();
     for name in manifests {
-        let first_ms =
-            days.entry(day_of(name.time_ms)).or_default().entry(name.shard).or_insert(i64::MAX);
-        *first_ms = name.time_ms.min(*first_ms);
+        let first =
+            days.entry(day_of(name.time)).or_default().entry(name.shard).or_insert(Timestamp::MAX);
+        *first = name.time.min(*first);
     }
     let whole = days.into_values().filter(|day| day.len() == usize::from(shards));
     whole.filter_map(|day| day.into_values().max()).collect()
 }
 
 /// The time from which each shard that is in the backup has tables.
-pub(crate) fn earliest_ms(manifests: &[ManifestName]) -> Option<i64> {
-    by_shard(manifests)
-        .values()
-        .filter_map(|names| names.iter().map(|name| name.time_ms).min())
-        .max()
+pub(crate) fn earliest_time(manifests: &[ManifestName]) -> Option<Timestamp> {
+    by_shard(manifests).values().filter_map(|names| names.iter().map(|name| name.time).min()).max()
 }
 
 #[cfg(test)]
@@ -88,16 +95,18 @@ mod tests {
 
     use super::*;
 
-    const HOUR_MS: i64 = DAY_MS / 24;
+    fn start_of_hour(hour: i64) -> Timestamp {
+        Timestamp::EPOCH + Millis::from_hours(hour)
+    }
 
     fn manifest(timeline: u32, hour: i64) -> ManifestName {
-        let time_ms = hour * HOUR_MS;
+        let time = start_of_hour(hour);
         ManifestName {
             shard: ShardId(0),
             timeline: Timeline(timeline),
-            time_ms,
+            time,
             entries: 0,
-            log_from_ms: time_ms - 1,
+            log_from: time - Millis::ONE,
         }
     }
 
@@ -105,7 +114,7 @@ mod tests {
         let days = |days: u64| Duration::from_secs(days * 24 * 3600);
         Retention::new(
             &Options { point_in_time: days(2), daily: days(5), ..Options::default() },
-            hour * HOUR_MS,
+            DeletionTime::for_test(start_of_hour(hour)),
         )
     }
 
@@ -114,9 +123,10 @@ mod tests {
         let twice_a_day: Vec<_> = (0..=20).map(|half| manifest(0, 12 * half)).collect();
         let retention = at_hour(240 + 13);
         let (kept, _) = retention.divide(&twice_a_day);
-        let hours: Vec<_> = kept.iter().map(|name| name.time_ms / HOUR_MS).collect();
+        let hours: Vec<_> =
+            kept.iter().map(|name| (name.time - Timestamp::EPOCH) / Millis::HOUR).collect();
         assert_eq!(hours, [144, 168, 192, 204, 216, 228, 240]);
-        assert_eq!(retention.log_from_ms(&kept), 204 * HOUR_MS - 1);
+        assert_eq!(retention.log_from(&kept), start_of_hour(204) - Millis::ONE);
     }
 
     #[test]

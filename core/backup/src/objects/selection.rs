@@ -8,18 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::{StreamExt, TryStreamExt, stream};
 use tributary_metadata::BackupState;
 use tributary_proto::{ShardId, Timeline};
+use tributary_time::{Millis, Timestamp};
 
 use super::bucket::{Bucket, SMALL_READS};
 use super::chain::{Chain, Chains};
 use super::log_object::{EntryRange, LogIndex};
 use super::names::{LogName, MANIFESTS, ManifestName, TABLES, TableName, newest_until};
-use super::restore_record::valid_until_ms;
+use super::restore_record::valid_until;
 use super::retention::by_shard;
 use crate::error::{Result, unless_damaged};
 
 /// How long before the wanted time a chain may end without suspicion of a gap: three of the longest
 /// upload intervals.
-const MAX_SHORTFALL_MS: i64 = 3 * 60_000;
+const MAX_SHORTFALL: Millis = Millis::from_mins(3);
 /// The number of consecutive log objects that suffices to find entries of every shard.
 const OBJECTS_OF_ALL_SHARDS: usize = 256;
 
@@ -50,7 +51,7 @@ impl Selector {
         &mut self,
         bucket: &Bucket,
         shards: &BTreeMap<ShardId, Timeline>,
-        until_ms: i64,
+        until: Timestamp,
     ) -> Result<Chains> {
         let records = bucket.restore_records().await?;
         let mut manifests: Vec<ManifestName> = bucket.names(MANIFESTS).await?;
@@ -59,24 +60,24 @@ impl Selector {
         let sizes: BTreeMap<_, _> =
             tables.into_iter().map(|(name, file)| (name, file.size)).collect();
 
-        let mut ends_ms = BTreeMap::new();
+        let mut ends = BTreeMap::new();
         let mut searches = Vec::new();
         for (shard, mut names) in by_shard(&manifests) {
-            let generation_at = |ms| Some(newest_until(&names, ms)?.timeline.generation());
-            let end_ms = valid_until_ms(&records, until_ms, generation_at);
-            names.retain(|name| name.time_ms <= end_ms);
-            ends_ms.insert(shard, end_ms);
+            let generation_at = |time| Some(newest_until(&names, time)?.timeline.generation());
+            let end = valid_until(&records, until, generation_at);
+            names.retain(|name| name.time <= end);
+            ends.insert(shard, end);
             searches.push(self.newest_complete_tables(bucket, names, &sizes));
         }
         let found: Vec<_> = stream::iter(searches).buffered(SMALL_READS).try_collect().await?;
         let mut chains: Chains =
             found.into_iter().flatten().map(|chain| (chain.tables.shard, chain)).collect();
-        if let Some(from_ms) = chains.values().map(|chain| chain.tables.log_from_ms).min() {
-            self.read_indexes(bucket, from_ms, until_ms).await?;
-            self.extend_chains(&mut chains, shards, &ends_ms);
+        if let Some(from) = chains.values().map(|chain| chain.tables.log_from).min() {
+            self.read_indexes(bucket, from, until).await?;
+            self.extend_chains(&mut chains, shards, &ends);
             // Without any log up to that time, it is one of the daily backups, whose log has expired.
-            if until_ms < i64::MAX && !self.log.is_empty() {
-                Box::pin(look_beyond(bucket, &mut chains, &ends_ms, until_ms)).await?;
+            if until < Timestamp::MAX && !self.log.is_empty() {
+                Box::pin(look_beyond(bucket, &mut chains, &ends, until)).await?;
             }
         }
         Ok(chains)
@@ -124,9 +125,13 @@ impl Selector {
         Ok(None)
     }
 
-    async fn read_indexes(&mut self, bucket: &Bucket, from_ms: i64, until_ms: i64) -> Result<()> {
-        let mut listed: BTreeMap<_, _> =
-            bucket.list_log(from_ms, until_ms).await?.into_iter().collect();
+    async fn read_indexes(
+        &mut self,
+        bucket: &Bucket,
+        from: Timestamp,
+        until: Timestamp,
+    ) -> Result<()> {
+        let mut listed: BTreeMap<_, _> = bucket.list_log(from, until).await?.into_iter().collect();
         self.log
             .retain(|name, known| known.index.is_some() && listed.get(name) == Some(&known.bytes));
         listed.retain(|name, _| !self.log.contains_key(name));
@@ -145,15 +150,15 @@ impl Selector {
         &self,
         chains: &mut Chains,
         shards: &BTreeMap<ShardId, Timeline>,
-        ends_ms: &BTreeMap<ShardId, i64>,
+        ends: &BTreeMap<ShardId, Timestamp>,
     ) {
         let mut early = Vec::new();
         for (name, object) in &self.log {
-            let is_in_time = |shard: &ShardId| name.time_ms <= ends_ms[shard];
+            let is_in_time = |shard: &ShardId| name.time <= ends[shard];
             let Some(index) = &object.index else {
                 for (shard, chain) in chains.iter_mut() {
                     if is_in_time(shard) {
-                        chain.note_unreadable(name.time_ms);
+                        chain.note_unreadable(name.time);
                     }
                 }
                 continue;
@@ -163,41 +168,39 @@ impl Selector {
                 let Some(chain) = chains.get_mut(&range.shard) else { continue };
                 if is_in_time(&range.shard) && range.timeline < shards[&range.shard] {
                     chain.expect_entries(range.timeline, range.end);
-                    if is_usable && !chain.extend(*range, name.time_ms) {
-                        early.push((*range, name.time_ms));
+                    if is_usable && !chain.extend(*range, name.time) {
+                        early.push((*range, name.time));
                     }
                 }
             }
         }
         // The clock of a new leader may have been behind that of the old one.
         early.sort_by_key(|(range, _)| range.first);
-        for (range, time_ms) in early {
+        for (range, time) in early {
             if let Some(chain) = chains.get_mut(&range.shard) {
-                chain.extend(range, time_ms);
+                chain.extend(range, time);
             }
         }
     }
 }
 
-/// Finds out whether the chains that end long before `until_ms` have a gap. A chain may end early
+/// Finds out whether the chains that end long before `until` have a gap. A chain may end early
 /// because the cluster was down, or because objects are missing. The first entries after that time
 /// tell which.
 async fn look_beyond(
     bucket: &Bucket,
     chains: &mut Chains,
-    ends_ms: &BTreeMap<ShardId, i64>,
-    until_ms: i64,
+    ends: &BTreeMap<ShardId, Timestamp>,
+    until: Timestamp,
 ) -> Result<()> {
     let mut short: BTreeMap<_, _> = chains
         .iter_mut()
-        .filter(|(shard, chain)| {
-            ends_ms[shard] == until_ms && chain.time_ms < until_ms - MAX_SHORTFALL_MS
-        })
+        .filter(|(shard, chain)| ends[shard] == until && chain.time < until - MAX_SHORTFALL)
         .collect();
     if short.is_empty() {
         return Ok(());
     }
-    let later = bucket.list_log(until_ms + 1, i64::MAX).await?;
+    let later = bucket.list_log(until + Millis::ONE, Timestamp::MAX).await?;
     for (name, bytes) in later.into_iter().take(OBJECTS_OF_ALL_SHARDS) {
         let Some(index) = unless_damaged(bucket.log_index(name, bytes).await)? else { continue };
         for range in index.ranges {

@@ -5,6 +5,7 @@ use tributary_access::stored::Stored;
 use tributary_metadata::{ClusterMetadata, RuleStates};
 use tributary_model::rfc3339;
 use tributary_proto::link::Levels;
+use tributary_time::Timestamp;
 use tributary_tls::pki::{CertificateAuthority, TrustedCas};
 
 use crate::error::{BackupError, Result, unless_damaged};
@@ -12,8 +13,8 @@ use crate::gap::Gap;
 use crate::objects::bucket::Bucket;
 use crate::objects::metadata_object;
 use crate::objects::names::{MANIFESTS, METADATA, RULES, StateName, newest_until};
-use crate::objects::restore_record::{NextBackup, RestoreRecord, valid_until_ms};
-use crate::objects::retention::earliest_ms;
+use crate::objects::restore_record::{NextBackup, RestoreRecord, valid_until};
+use crate::objects::retention::earliest_time;
 use crate::objects::selection::{Selector, all_shards, expect_uploaded};
 
 pub(super) struct Plan {
@@ -22,7 +23,7 @@ pub(super) struct Plan {
     pub(super) rule_states: RuleStates,
     pub(super) gaps: Vec<Gap>,
     /// The time up to which all shards with tables are restored.
-    pub(super) end_ms: i64,
+    pub(super) end: Timestamp,
     table_bytes: u64,
     log_bytes: u64,
 }
@@ -30,7 +31,7 @@ pub(super) struct Plan {
 /// The decoded content of the newest intact object with cluster metadata or rule states.
 struct State<T> {
     content: T,
-    time_ms: i64,
+    time: Timestamp,
     has_damaged_successor: bool,
 }
 
@@ -38,21 +39,21 @@ impl Plan {
     pub(super) async fn read(
         source: &Bucket,
         records: &[RestoreRecord],
-        until_ms: Option<i64>,
+        until: Option<Timestamp>,
     ) -> Result<Plan> {
-        let mut plan = Plan::from_metadata(source, records, until_ms).await?;
+        let mut plan = Plan::from_metadata(source, records, until).await?;
         let shards = all_shards(plan.metadata.membership.shards);
         let mut selector = Selector::default();
-        let mut chains = selector.select(source, &shards, until_ms.unwrap_or(i64::MAX)).await?;
+        let mut chains = selector.select(source, &shards, until.unwrap_or(Timestamp::MAX)).await?;
         // A restore to a point in time, now or since that upload, leaves out entries on purpose.
         let generation = plan.metadata.membership.generation;
         let went_back =
-            |record: &RestoreRecord| record.generation > generation && record.until_ms.is_some();
-        if until_ms.is_none() && !records.iter().any(went_back) {
+            |record: &RestoreRecord| record.generation > generation && record.until.is_some();
+        if until.is_none() && !records.iter().any(went_back) {
             expect_uploaded(&mut chains, &plan.metadata.backup);
         }
         plan.gaps.extend(Gap::in_shards(shards.into_keys(), &chains));
-        plan.end_ms = chains.values().map(|chain| chain.time_ms).min().unwrap_or(plan.end_ms);
+        plan.end = chains.values().map(|chain| chain.time).min().unwrap_or(plan.end);
         plan.table_bytes = chains.values().map(|chain| chain.table_bytes).sum();
         let log = selector
             .log_with(|range| chains.get(&range.shard).is_some_and(|chain| chain.needs(range)));
@@ -66,23 +67,22 @@ impl Plan {
         &mut self,
         records: &[RestoreRecord],
         backup: Option<&Bucket>,
-        until_ms: Option<i64>,
+        until: Option<Timestamp>,
     ) -> Result<()> {
         // A restore to a new point in time before that leaves out the later data on purpose.
-        let reaches = |time_ms: i64| until_ms.is_none_or(|until_ms| until_ms >= time_ms);
+        let reaches = |time: Timestamp| until.is_none_or(|until| until >= time);
         let last = records.iter().rfind(|record| record.next_backup != NextBackup::None);
         if let Some(record) = last
             && let NextBackup::Other { url } = &record.next_backup
-            && (reaches(record.time_ms) || until_ms == record.until_ms)
+            && (reaches(record.time) || until == record.until)
         {
-            self.gaps.push(Gap::LaterBackup { url: url.clone(), after_ms: record.time_ms });
+            self.gaps.push(Gap::LaterBackup { url: url.clone(), after: record.time });
         } else if let Some(backup) = backup {
             let names: Vec<StateName> = backup.names(METADATA).await?;
             let generation = self.metadata.membership.generation;
             let later = names.iter().find(|name| name.generation > generation);
-            if let Some(name) = later.filter(|name| reaches(name.time_ms)) {
-                self.gaps
-                    .push(Gap::LaterBackup { url: backup.url.clone(), after_ms: name.time_ms });
+            if let Some(name) = later.filter(|name| reaches(name.time)) {
+                self.gaps.push(Gap::LaterBackup { url: backup.url.clone(), after: name.time });
             }
         }
         Ok(())
@@ -95,7 +95,7 @@ impl Plan {
             "the plan is to restore the cluster {} from {} as of {}: {} shards, {tables} MiB of tables and {log} MiB of log, {}",
             membership.cluster,
             source.url,
-            rfc3339::format(self.end_ms),
+            rfc3339::format(self.end),
             membership.shards,
             if self.gaps.is_empty() { "without a gap" } else { "with these gaps" },
         );
@@ -104,18 +104,17 @@ impl Plan {
         }
     }
 
-    /// Starts a plan with the cluster metadata and the rule states as of `until_ms`, without
-    /// reading the shards. The nodes in it are the latest ones, since these are the ones that run
-    /// now.
+    /// Starts a plan with the cluster metadata and the rule states as of `until`, without reading
+    /// the shards. The nodes in it are the latest ones, since these are the ones that run now.
     pub(super) async fn from_metadata(
         source: &Bucket,
         records: &[RestoreRecord],
-        until_ms: Option<i64>,
+        until: Option<Timestamp>,
     ) -> Result<Plan> {
         let has_marker = source.marker().await?.is_some();
         let names: Vec<StateName> = source.names(METADATA).await?;
         let url = source.url.clone();
-        let latest = match newest(source, &names, i64::MAX, metadata_object::decode).await? {
+        let latest = match newest(source, &names, Timestamp::MAX, metadata_object::decode).await? {
             Some(latest) => latest,
             None if names.is_empty() => return Err(BackupError::NoBackup { url }),
             None => return Err(BackupError::damaged(names[names.len() - 1])),
@@ -125,13 +124,13 @@ impl Plan {
         if !has_marker {
             warn!("{url} lacks backup.json, so it is not known whether this release has made it");
         }
-        if let Some(until_ms) = until_ms {
-            check_reach(source, &names, until_ms).await?;
+        if let Some(until) = until {
+            check_reach(source, &names, until).await?;
         }
-        let generation_at = |time_ms| Some(newest_until(&names, time_ms)?.generation);
-        let until_ms = valid_until_ms(records, until_ms.unwrap_or(i64::MAX), generation_at);
-        let then = newest(source, &names, until_ms, metadata_object::decode).await?;
-        let State { content: (then, _), time_ms, has_damaged_successor } =
+        let generation_at = |time| Some(newest_until(&names, time)?.generation);
+        let until = valid_until(records, until.unwrap_or(Timestamp::MAX), generation_at);
+        let then = newest(source, &names, until, metadata_object::decode).await?;
+        let State { content: (then, _), time, has_damaged_successor } =
             then.ok_or_else(|| BackupError::damaged(names[0]))?;
         let (mut metadata, ca) = latest.content;
         let saved = ca.as_ref().and_then(|ca| TrustedCas::from_pem(&ca.certificate));
@@ -142,30 +141,27 @@ impl Plan {
         metadata.tenant_registry = then.tenant_registry;
         metadata.rule_files = then.rule_files;
         // The rules catch up from earlier states, so damaged ones are no gap.
-        let rules = newest(source, &source.names(RULES).await?, until_ms, Stored::decode).await?;
-        let gaps = if has_damaged_successor {
-            vec![Gap::Metadata { after_ms: time_ms }]
-        } else {
-            Vec::new()
-        };
+        let rules = newest(source, &source.names(RULES).await?, until, Stored::decode).await?;
+        let gaps =
+            if has_damaged_successor { vec![Gap::Metadata { after: time }] } else { Vec::new() };
         Ok(Plan {
             metadata,
             ca,
             rule_states: rules.map(|rules| rules.content).unwrap_or_default(),
             gaps,
-            end_ms: time_ms,
+            end: time,
             table_bytes: 0,
             log_bytes: 0,
         })
     }
 }
 
-async fn check_reach(source: &Bucket, metadata: &[StateName], until_ms: i64) -> Result<()> {
-    let first_metadata_ms = metadata.iter().map(|name| name.time_ms).min();
-    match earliest_ms(&source.names(MANIFESTS).await?).max(first_metadata_ms) {
-        Some(earliest_ms) if earliest_ms > until_ms => Err(BackupError::TooEarly {
-            until: rfc3339::format(until_ms),
-            earliest: rfc3339::format(earliest_ms),
+async fn check_reach(source: &Bucket, metadata: &[StateName], until: Timestamp) -> Result<()> {
+    let first_metadata = metadata.iter().map(|name| name.time).min();
+    match earliest_time(&source.names(MANIFESTS).await?).max(first_metadata) {
+        Some(earliest) if earliest > until => Err(BackupError::TooEarly {
+            until: rfc3339::format(until),
+            earliest: rfc3339::format(earliest),
         }),
         _ => Ok(()),
     }
@@ -175,11 +171,11 @@ async fn check_reach(source: &Bucket, metadata: &[StateName], until_ms: i64) -> 
 async fn newest<T>(
     source: &Bucket,
     names: &[StateName],
-    until_ms: i64,
+    until: Timestamp,
     decode: fn(&[u8]) -> Option<T>,
 ) -> Result<Option<State<T>>> {
     let mut has_damaged_successor = false;
-    for name in names.iter().rev().filter(|name| name.time_ms <= until_ms).collect::<Vec<_>>() {
+    for name in names.iter().rev().filter(|name| name.time <= until).collect::<Vec<_>>() {
         let stored = match source.state(*name).await {
             Err(error @ BackupError::OtherKey { .. }) if name.folder == RULES => {
                 warn!("the states of rules and the incidents are left out: {error}");
@@ -188,7 +184,7 @@ async fn newest<T>(
             read => unless_damaged(read)?,
         };
         if let Some(content) = stored.as_deref().and_then(decode) {
-            return Ok(Some(State { content, time_ms: name.time_ms, has_damaged_successor }));
+            return Ok(Some(State { content, time: name.time, has_damaged_successor }));
         }
         warn!("{}", BackupError::damaged(name));
         has_damaged_successor = true;

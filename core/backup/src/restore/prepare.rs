@@ -11,6 +11,7 @@ use tributary_metadata::{
 };
 use tributary_model::rfc3339;
 use tributary_raft::{LinkedCore, log_record};
+use tributary_time::Timestamp;
 use tributary_tls::pki::CertificateAuthority;
 
 use super::pending::PendingRestore;
@@ -26,7 +27,7 @@ pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Restore<'a> {
     pub source: &'a Bucket,
     /// The time to go back to. The default is the end of the backup.
-    pub until_ms: Option<i64>,
+    pub until: Option<Timestamp>,
     /// Whether the restore goes on even if the backup has a gap.
     pub accepts_loss: bool,
     pub target: RestoreTarget<'a>,
@@ -50,7 +51,7 @@ impl Restore<'_> {
     pub async fn prepare(
         &self,
         files: &dyn Files,
-        now_ms: i64,
+        now: Timestamp,
     ) -> Result<Option<CertificateAuthority>> {
         if LinkedCore::has_started(files).await? {
             return Err(BackupError::FolderInUse);
@@ -58,12 +59,12 @@ impl Restore<'_> {
         let source = &self.source.retrying_for(RETRY_TIMEOUT);
         let is_copy = matches!(self.target, RestoreTarget::Copy);
         let records = source.restore_records().await?;
-        let until_ms = if is_copy { self.until_ms } else { self.unused_until_ms(&records) };
-        let mut plan = Box::pin(Plan::read(source, &records, until_ms)).await?;
+        let until = if is_copy { self.until } else { self.unused_until(&records) };
+        let mut plan = Box::pin(Plan::read(source, &records, until)).await?;
         if let RestoreTarget::Cluster { backup, .. } = self.target {
             let other = backup.filter(|backup| backup.url != source.url);
             let other = other.map(|backup| backup.retrying_for(RETRY_TIMEOUT));
-            plan.check_successor(&records, other.as_ref(), until_ms).await?;
+            plan.check_successor(&records, other.as_ref(), until).await?;
         }
         plan.print(source);
         let Plan { mut metadata, ca, rule_states, gaps, .. } = plan;
@@ -71,45 +72,43 @@ impl Restore<'_> {
             return Err(BackupError::Incomplete { gaps });
         }
 
-        let generation =
-            Box::pin(self.begin_generation(source, &metadata.membership, now_ms)).await?;
+        let generation = Box::pin(self.begin_generation(source, &metadata.membership, now)).await?;
         info!(generation, "this core restores a cluster from {}", source.url);
         let record = self.next_backup().map(|next_backup| RestoreRecord {
             generation,
-            time_ms: now_ms,
-            until_ms,
+            time: now,
+            until,
             next_backup,
         });
         let url = source.url.clone();
         PendingRestore { url, accepts_loss: self.accepts_loss, record }.write(files).await?;
         metadata.backup = Arc::default();
         // A restore from another copy of the bucket may have had the same generation.
-        metadata.sign_outs = Arc::new(SignOuts::for_everybody(now_ms));
+        metadata.sign_outs = Arc::new(SignOuts::for_everybody(now));
         let shards = metadata.membership.shards;
         let losses = Arc::make_mut(&mut metadata.losses);
-        for loss in gaps.iter().filter_map(|gap| gap.loss(shards, now_ms)) {
+        for loss in gaps.iter().filter_map(|gap| gap.loss(shards, now)) {
             losses.record(loss);
         }
-        if let Some(until_ms) = until_ms
+        if let Some(until) = until
             && !is_copy
         {
-            losses.record(DataLoss::after(LossCause::PointInTime, until_ms, now_ms, 0..shards));
+            losses.record(DataLoss::after(LossCause::PointInTime, until, now, 0..shards));
         }
-        metadata.add_to_audit_log(self.intent(generation, until_ms, now_ms));
-        let state = RestoredState { metadata, rule_states, generation, until_ms, is_copy };
+        metadata.add_to_audit_log(self.intent(generation, until, now));
+        let state = RestoredState { metadata, rule_states, generation, until, is_copy };
         LinkedCore::prepare_restore(files, &state).await?;
         Ok(ca)
     }
 
     /// Logs and returns the audit record that announces this restore. Its id is the generation, by
     /// which the core finds it again.
-    fn intent(&self, generation: u16, until_ms: Option<i64>, time_ms: i64) -> AuditRecord {
-        let until = until_ms.map_or("its end".into(), rfc3339::format);
-        let event =
-            AuditEvent::new("cluster.restore", format!("{} up to {until}", self.source.url));
+    fn intent(&self, generation: u16, until: Option<Timestamp>, time: Timestamp) -> AuditRecord {
+        let end = until.map_or("its end".into(), rfc3339::format);
+        let event = AuditEvent::new("cluster.restore", format!("{} up to {end}", self.source.url));
         let section = AuditOwner::Operators;
         let actor = Actor { name: "command line".into(), address: String::new(), section };
-        let intent = AuditRecord { id: generation.into(), time_ms, actor, event, error: None };
+        let intent = AuditRecord { id: generation.into(), time, actor, event, error: None };
         log_record(&intent);
         intent
     }
@@ -117,17 +116,18 @@ impl Restore<'_> {
     /// Returns the requested point in time, or `None` if an earlier restore has already used it. A
     /// point in time applies only once, since it may still be in the configuration at the next
     /// disaster.
-    fn unused_until_ms(&self, records: &[RestoreRecord]) -> Option<i64> {
-        let until_ms = self.until_ms?;
-        let Some(earlier) = records.iter().find(|record| {
-            record.until_ms == Some(until_ms) && record.next_backup == NextBackup::Same
-        }) else {
-            return Some(until_ms);
+    fn unused_until(&self, records: &[RestoreRecord]) -> Option<Timestamp> {
+        let until = self.until?;
+        let Some(earlier) = records
+            .iter()
+            .find(|record| record.until == Some(until) && record.next_backup == NextBackup::Same)
+        else {
+            return Some(until);
         };
         warn!(
             "the cluster was already taken back to {} at {}, so now the end of the backup is restored: to go back once more, give a time that differs by a second",
-            rfc3339::format(until_ms),
-            rfc3339::format(earlier.time_ms)
+            rfc3339::format(until),
+            rfc3339::format(earlier.time)
         );
         None
     }
@@ -146,7 +146,7 @@ impl Restore<'_> {
         &self,
         source: &Bucket,
         old: &Membership,
-        now_ms: i64,
+        now: Timestamp,
     ) -> Result<u16> {
         let last = old.generation.max(last_generation(source).await?);
         let RestoreTarget::Cluster { backup, takes_over } = self.target else {
@@ -163,9 +163,9 @@ impl Restore<'_> {
         let backup = &backup.retrying_for(RETRY_TIMEOUT);
         let is_same = backup.url == source.url;
         if !takes_over {
-            check_abandoned(source, now_ms).await?;
+            check_abandoned(source, now).await?;
             if !is_same {
-                check_abandoned(backup, now_ms).await?;
+                check_abandoned(backup, now).await?;
             }
         }
         backup.claim(&old.cluster).await?;

@@ -13,6 +13,7 @@ use tributary_metadata::{
 use tributary_model::rfc3339;
 use tributary_proto::{EdgeId, ShardId, Timeline};
 use tributary_raft::{ChangeError, Cluster, ParkedReplica};
+use tributary_time::Timestamp;
 
 use super::fill::Filler;
 use super::takeover::fence;
@@ -81,12 +82,12 @@ async fn record_losses_of_departed_edges(
 ) -> Result<()> {
     let state = cluster.latest_metadata().await?;
     for (id, edge) in &state.edges {
-        let Some((id, to_ms)) = id.parse().ok().zip(edge.signed_off_ms) else { continue };
+        let Some((id, to)) = id.parse().ok().zip(edge.signed_off) else { continue };
         for &shard in timelines.keys() {
             let known = cluster.store().view(ShardId(shard)).map(|view| view.producers_of(id));
             if let Some(known) = known.filter(|known| !known.open.is_empty()) {
-                let from_ms = known.complete_to_ms().unwrap_or(0);
-                let mut loss = DataLoss::new(LossCause::MissingBatches, from_ms, to_ms, [shard]);
+                let from = known.complete_to_ms().map_or(Timestamp::EPOCH, Timestamp::from_ms);
+                let mut loss = DataLoss::new(LossCause::MissingBatches, from, to, [shard]);
                 loss.edges.insert(edge.name.to_string());
                 cluster.record_loss(loss).await?;
             }
@@ -124,10 +125,10 @@ async fn fill_and_seal(
             }
         }
     }
-    let until_ms = state.membership.rebuilds.values().find_map(|rebuild| rebuild.until_ms);
+    let until = state.membership.rebuilds.values().find_map(|rebuild| rebuild.until);
     let (chains, gaps) = match bucket {
         Some(bucket) if !lost.is_empty() => {
-            Box::pin(fill(bucket, &lost, state, until_ms, purpose)).await?
+            Box::pin(fill(bucket, &lost, state, until, purpose)).await?
         }
         _ => (Chains::new(), unaccepted_gaps(&lost, &Chains::new(), state, purpose)),
     };
@@ -136,19 +137,19 @@ async fn fill_and_seal(
     // survivor lacks is reported by the edges.
     let replaced = lost.iter().filter(|(_, (parked, _))| parked.position().is_none());
     for gap in Gap::in_shards(replaced.map(|(shard, _)| *shard), &chains) {
-        if let Some(loss) = gap.loss(state.membership.shards, cluster.now_ms()) {
+        if let Some(loss) = gap.loss(state.membership.shards, cluster.now()) {
             cluster.record_loss(loss).await?;
         }
     }
     let seals = lost.iter().map(|(shard, (parked, timeline))| {
-        seal(parked, *timeline, chains.get(shard), state, until_ms)
+        seal(parked, *timeline, chains.get(shard), state, until)
     });
     try_join_all(seals.collect::<Vec<_>>()).await?;
-    if let Some(time_ms) = chains.values().map(|chain| chain.time_ms).min() {
+    if let Some(time) = chains.values().map(|chain| chain.time).min() {
         info!(
             shards = chains.len(),
             "the shards are restored from the backup, as of {}",
-            rfc3339::format(time_ms)
+            rfc3339::format(time)
         );
     }
     Ok(gaps)
@@ -180,7 +181,7 @@ async fn uploaded_positions(
         fence(bucket, &membership.cluster, membership.generation).await?;
         let shards = timelines.iter().map(|(shard, timeline)| (ShardId(*shard), *timeline));
         for (shard, chain) in
-            Selector::default().select(bucket, &shards.collect(), i64::MAX).await?
+            Selector::default().select(bucket, &shards.collect(), Timestamp::MAX).await?
         {
             let position = positions.entry(shard.0).or_default();
             *position = (*position).max((chain.tables.timeline, chain.entries));
@@ -195,7 +196,7 @@ async fn fill(
     bucket: &Bucket,
     lost: &Lost,
     state: &ClusterMetadata,
-    until_ms: Option<i64>,
+    until: Option<Timestamp>,
     purpose: Purpose,
 ) -> Result<(Chains, Vec<Gap>)> {
     let timelines = lost.iter().map(|(shard, (_, timeline))| (*shard, *timeline)).collect();
@@ -205,7 +206,7 @@ async fn fill(
     let mut filler = Filler { bucket, selector: Selector::default(), resumable };
     loop {
         let mut chains =
-            filler.selector.select(bucket, &timelines, until_ms.unwrap_or(i64::MAX)).await?;
+            filler.selector.select(bucket, &timelines, until.unwrap_or(Timestamp::MAX)).await?;
         expect_uploaded(&mut chains, &state.backup);
         let gaps = unaccepted_gaps(lost, &chains, state, purpose);
         if !gaps.is_empty() && purpose != Purpose::Repair {
@@ -245,7 +246,7 @@ async fn seal(
     timeline: Timeline,
     chain: Option<&Chain>,
     state: &ClusterMetadata,
-    until_ms: Option<i64>,
+    until: Option<Timestamp>,
 ) -> Result<()> {
     let shard = parked.replica.shard.0;
     let mut awaited = Vec::new();
@@ -264,13 +265,13 @@ async fn seal(
             parked.replica.replace(None, Vec::new()).await?;
         }
         Some(chain) if chain.has_gap() => {
-            let time = rfc3339::format(chain.time_ms);
+            let time = rfc3339::format(chain.time);
             error!(
                 shard,
                 "the backup of this shard's log has a gap, so the shard lacks what came after {time}, unless the edges still have it"
             );
         }
-        Some(_) if until_ms.is_some() => {}
+        Some(_) if until.is_some() => {}
         Some(_) => awaited = awaited_edges(state),
     }
     Ok(parked.seal(timeline, awaited).await?)

@@ -26,14 +26,14 @@ pub(crate) async fn take_over(bucket: &Bucket, state: &mut RestoredState) -> Res
         Err(BackupError::NoBackup { .. }) => None,
         plan => Some(plan?),
     };
-    if let Some(Plan { metadata, end_ms, .. }) = uploaded {
+    if let Some(Plan { metadata, end, .. }) = uploaded {
         let generation = metadata.membership.generation;
         if generation > state.generation {
             return Err(BackupError::Superseded { url: bucket.url.clone() });
         }
         let own = &state.metadata;
         if generation == state.generation
-            && end_ms > own.backup.metadata_ms
+            && end > own.backup.metadata_uploaded
             && metadata.tenant_registry.version >= own.tenant_registry.version
         {
             info!("the backup has newer cluster metadata than this core, which goes on with that");
@@ -49,9 +49,9 @@ pub(crate) async fn take_over(bucket: &Bucket, state: &mut RestoredState) -> Res
 /// what the lost cores have acknowledged since the local replicas last heard from an edge, and not
 /// all edges return to report it.
 pub(crate) fn possible_loss(cluster: &Cluster) -> DataLoss {
-    let heard_ms = cluster.store().views().into_iter().map(|view| {
-        view.completeness().live.iter().map(|(_, watermark_ms)| *watermark_ms).max().unwrap_or(0)
+    let heard = cluster.store().views().into_iter().map(|view| {
+        view.completeness().live.iter().map(|(_, watermark)| *watermark).max().unwrap_or_default()
     });
     let shards = 0..cluster.store().shards();
-    DataLoss::after(LossCause::LostMajority, heard_ms.min().unwrap_or(0), cluster.now_ms(), shards)
+    DataLoss::after(LossCause::LostMajority, heard.min().unwrap_or_default(), cluster.now(), shards)
 }

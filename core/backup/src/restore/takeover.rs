@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
+use tributary_time::{Millis, Timestamp};
 
 use crate::error::{BackupError, Result, unless_damaged};
 use crate::objects::bucket::Bucket;
-use crate::objects::names::{
-    GENERATIONS, GenerationName, MAX_CLOCK_OFFSET_MS, RESTORES, RestoreName,
-};
+use crate::objects::names::{GENERATIONS, GenerationName, MAX_CLOCK_OFFSET, RESTORES, RestoreName};
 use crate::options::Options;
 
 /// The longest time in which a running cluster has no new log entries, since each core stores its
@@ -22,9 +21,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// Fails if a cluster still uploads to the bucket. Clocks can differ, so it watches the bucket for
 /// two intervals, unless the last upload was long ago.
-pub(super) async fn check_abandoned(bucket: &Bucket, now_ms: i64) -> Result<()> {
-    let from_ms = now_ms - MAX_CLOCK_OFFSET_MS - MAX_EVERY.as_millis() as i64;
-    let known = bucket.list_log(from_ms, i64::MAX).await?;
+pub(super) async fn check_abandoned(bucket: &Bucket, now: Timestamp) -> Result<()> {
+    let from = now - MAX_CLOCK_OFFSET - Millis::from_duration(MAX_EVERY);
+    let known = bucket.list_log(from, Timestamp::MAX).await?;
     let Some(&(last, bytes)) = known.last() else { return Ok(()) };
     let index = unless_damaged(bucket.log_index(last, bytes).await)?;
     let every = index.map_or(Options::default().every, |index| index.every.min(MAX_EVERY));
@@ -34,7 +33,7 @@ pub(super) async fn check_abandoned(bucket: &Bucket, now_ms: i64) -> Result<()> 
     let deadline = Instant::now() + silence;
     while Instant::now() < deadline {
         sleep(LOOK_EVERY).await;
-        let listed = bucket.list_log(from_ms, i64::MAX).await?;
+        let listed = bucket.list_log(from, Timestamp::MAX).await?;
         if listed.iter().any(|object| known.binary_search(object).is_err()) {
             return Err(BackupError::InUse { url });
         }

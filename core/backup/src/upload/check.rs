@@ -2,6 +2,7 @@
 
 use tributary_metadata::ClusterMetadata;
 use tributary_proto::ShardId;
+use tributary_time::Timestamp;
 
 use super::uploader::Uploader;
 use crate::error::Result;
@@ -21,7 +22,8 @@ pub(super) async fn check_restore(
     let state = cluster.metadata();
     let ClusterMetadata { membership, backup, .. } = &*state;
     let metadata: Vec<StateName> = bucket.names(METADATA).await?;
-    let mut chains = selector.select(bucket, &all_shards(membership.shards), i64::MAX).await?;
+    let mut chains =
+        selector.select(bucket, &all_shards(membership.shards), Timestamp::MAX).await?;
 
     let table_generations = chains.values().map(|chain| chain.tables.timeline.generation());
     let generation = table_generations.chain(metadata.last().map(|name| name.generation)).max();
@@ -30,7 +32,7 @@ pub(super) async fn check_restore(
     }
     let mut problems = Vec::new();
     // Just after a forced new cluster, the last upload is one of the generation before.
-    if metadata.last().map_or(0, |name| name.time_ms) < backup.metadata_ms {
+    if metadata.last().map_or(Timestamp::EPOCH, |name| name.time) < backup.metadata_uploaded {
         problems.push("the latest cluster metadata is missing".into());
     }
     // A shard that has been rebuilt meanwhile has objects that only some of the listings show.

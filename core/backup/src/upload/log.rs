@@ -56,9 +56,15 @@ impl LogUploads {
             }
         };
         // After a clock was set back, the name still has to come after those of earlier entries.
-        let latest_ms =
-            uploader.cluster.metadata().backup.shards.values().map(|shard| shard.complete_ms).max();
-        let time_ms = uploader.now_ms().max(latest_ms.unwrap_or_default());
+        let latest = uploader
+            .cluster
+            .metadata()
+            .backup
+            .shards
+            .values()
+            .map(|shard| shard.complete_until)
+            .max();
+        let time = uploader.now().max(latest.unwrap_or_default());
         let backlogs = self.backlogs(uploader);
         let mut sections = Vec::new();
         let mut shards = BTreeMap::new();
@@ -73,14 +79,14 @@ impl LogUploads {
             };
             let section =
                 LogSection { shard: *shard, timeline: log.timeline, first: *first, records };
-            let complete_ms = (section.end() >= log.entries.end).then_some(time_ms);
+            let complete_until = (section.end() >= log.entries.end).then_some(time);
             shards.insert(
                 shard.0,
                 UploadedEntries {
                     timeline: log.timeline,
                     first: *first,
                     end: section.end(),
-                    complete_ms,
+                    complete_until,
                 },
             );
             if !section.records.is_empty() {
@@ -94,11 +100,11 @@ impl LogUploads {
             let object = off_runtime_if_large(bytes, || {
                 log_object::encode(&sections, uploader.options.every)
             });
-            uploader.bucket.create(LogName { time_ms, random: rand::random() }, object).await?;
+            uploader.bucket.create(LogName { time, random: rand::random() }, object).await?;
         }
         let has_more = shards
             .values()
-            .any(|entries| entries.complete_ms.is_none() && entries.end > entries.first);
+            .any(|entries| entries.complete_until.is_none() && entries.end > entries.first);
         if shards.is_empty() {
             uploader.connect().await?;
         } else {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tributary_access::stored::Stored;
 use tributary_metadata::{BackupChange, ClusterMetadata, RuleStates};
+use tributary_time::{Millis, Timestamp};
 use tributary_tls::pki::certificate_fingerprint;
 
 use super::uploader::Uploader;
@@ -20,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The minimum interval between uploads for changes that users can cause: sign-outs and the audit
 /// records of tenants. Without it, any user could fill the bucket.
-const USER_CHANGES_EVERY_MS: i64 = 300_000;
+const USER_CHANGES_EVERY: Millis = Millis::from_mins(5);
 
 /// The interval between two uploads of the rule states, as a multiple of the log's upload interval.
 /// After a restore, the rules catch up from there.
@@ -33,7 +34,7 @@ pub(crate) struct MetadataUploads {
     tables_round: u64,
     uploaded_rules: Option<Arc<RuleStates>>,
     /// The next states to upload, and the time at which they were taken.
-    next_rules: Option<(Arc<RuleStates>, i64)>,
+    next_rules: Option<(Arc<RuleStates>, Timestamp)>,
 }
 
 impl MetadataUploads {
@@ -54,7 +55,7 @@ impl MetadataUploads {
     async fn upload_metadata(&mut self, uploader: &Uploader) -> Result<()> {
         let Uploader { cluster, bucket, identity, .. } = uploader;
         let state = cluster.metadata();
-        let is_recent = uploader.now_ms() < state.backup.metadata_ms + USER_CHANGES_EVERY_MS;
+        let is_recent = uploader.now() < state.backup.metadata_uploaded + USER_CHANGES_EVERY;
         let is_current = |uploaded: &ClusterMetadata| {
             let is_same = uploaded.audit == state.audit;
             uploaded.for_backup() == state.for_backup() && (is_recent || is_same)
@@ -65,7 +66,7 @@ impl MetadataUploads {
         } else if self.metadata.as_deref().is_some_and(is_current)
             && state.backup.ca == identity.as_ref().map(|identity| identity.trusted_cas().current)
             && self.tables_round == state.backup.tables_round
-            && day_of(state.backup.metadata_ms) >= day_of(uploader.now_ms())
+            && day_of(state.backup.metadata_uploaded) >= day_of(uploader.now())
         {
             return Ok(());
         }
@@ -75,12 +76,11 @@ impl MetadataUploads {
         // With the progress of the backup, the object also shows how far the log has to reach.
         let metadata = cluster.latest_metadata().await?;
         // The name has to come after that of the last upload, even if that core's clock was ahead.
-        let time_ms = uploader.now_ms().max(cluster.metadata().backup.metadata_ms + 1);
-        let name =
-            StateName { folder: METADATA, generation: metadata.membership.generation, time_ms };
+        let time = uploader.now().max(cluster.metadata().backup.metadata_uploaded + Millis::ONE);
+        let name = StateName { folder: METADATA, generation: metadata.membership.generation, time };
         bucket.put_state(name, &key, metadata_object::encode(&metadata, ca.as_ref())).await?;
         let ca = ca.and_then(|ca| certificate_fingerprint(&ca.certificate));
-        let uploaded = BackupChange::MetadataUploaded { ca, key: key.fingerprint, now_ms: time_ms };
+        let uploaded = BackupChange::MetadataUploaded { ca, key: key.fingerprint, now: time };
         uploader.confirm(id, uploaded).await?;
         self.metadata = Some(metadata);
         self.tables_round = state.backup.tables_round;
@@ -93,17 +93,16 @@ impl MetadataUploads {
     async fn upload_rules(&mut self, uploader: &Uploader) -> Result<()> {
         let cluster = &uploader.cluster;
         let state = uploader.cluster.metadata();
-        let time_ms = uploader.now_ms();
-        let (rules, taken_ms) =
-            self.next_rules.get_or_insert_with(|| (cluster.rule_states(), time_ms)).clone();
-        let every_ms = (RULES_EVERY * uploader.options.every).as_millis() as i64;
-        let is_due = self.uploaded_rules.is_none() || time_ms - taken_ms >= every_ms;
-        if !is_due || state.backup.complete_ms(&state.membership) < Some(taken_ms) {
+        let time = uploader.now();
+        let (rules, taken) =
+            self.next_rules.get_or_insert_with(|| (cluster.rule_states(), time)).clone();
+        let every = Millis::from_duration(RULES_EVERY * uploader.options.every);
+        let is_due = self.uploaded_rules.is_none() || time - taken >= every;
+        if !is_due || state.backup.complete_until(&state.membership) < Some(taken) {
             return Ok(());
         }
         if self.uploaded_rules.as_ref() != Some(&rules) {
-            let name =
-                StateName { folder: RULES, generation: state.membership.generation, time_ms };
+            let name = StateName { folder: RULES, generation: state.membership.generation, time };
             uploader
                 .bucket
                 .put_state(name, &uploader.bucket.keys.first(), rules.encode().into())

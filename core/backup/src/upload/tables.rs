@@ -15,11 +15,12 @@ use tributary_metadata::{BackupChange, ShardBackup};
 use tributary_proto::{ShardId, Timeline};
 use tributary_raft::AppliedLog;
 use tributary_store::export::{FileSum, Manifest, Part};
+use tributary_time::Timestamp;
 
 use super::uploader::Uploader;
 use crate::error::{BackupError, Result};
 use crate::objects::names::{
-    MANIFESTS, MAX_CLOCK_OFFSET_MS, ManifestName, TABLES, TableName, shard_folder,
+    MANIFESTS, MAX_CLOCK_OFFSET, ManifestName, TABLES, TableName, shard_folder,
 };
 use crate::objects::retention::day_of;
 
@@ -70,11 +71,11 @@ fn due(uploader: &Uploader, shard: ShardId) -> Option<Timeline> {
         .filter(|log| log.timeline == state.membership.timeline_of(shard.0))?;
     let is_due = match state.backup.for_shard(shard.0, log.timeline) {
         // Nothing can be restored without the cluster metadata.
-        _ if state.backup.metadata_ms == 0 => false,
+        _ if state.backup.metadata_uploaded == Timestamp::EPOCH => false,
         None => log.leads,
         Some(_) if is_stranded(uploader, shard) => true,
-        Some(ShardBackup { tables_ms, tables_core: last, tables_round, .. }) => {
-            let is_old = day_of(tables_ms) != day_of(uploader.now_ms())
+        Some(ShardBackup { tables_exported, tables_core: last, tables_round, .. }) => {
+            let is_old = day_of(tables_exported) != day_of(uploader.now())
                 || tables_round < state.backup.tables_round;
             let has_url =
                 state.membership.cores.get(&last).is_some_and(|core| !core.backup_url.is_empty());
@@ -105,10 +106,10 @@ async fn upload(
     let _ = timeout(MAX_COMPACTION_WAIT, cluster.store().compact(shard)).await;
     let backup = cluster.metadata().backup.clone();
     let skips_log = is_stranded(uploader, shard);
-    let began_ms = uploader.now_ms();
+    let began = uploader.now();
     let manifest = cluster.store().export(export, &[shard]).await?;
     let part = &manifest.parts[0];
-    let time_ms = uploader.now_ms();
+    let time = uploader.now();
     if Timeline::from_term(part.leader.term) != timeline {
         return Ok(());
     }
@@ -117,16 +118,15 @@ async fn upload(
     }
     upload_files(uploader, &stored, &manifest, export).await?;
     // No later log object gets a time before the recorded one, even if this clock is ahead.
-    let recorded_ms =
-        backup.for_shard(shard.0, timeline).map_or(began_ms, |known| known.complete_ms);
-    let log_from_ms = (began_ms.min(recorded_ms) - MAX_CLOCK_OFFSET_MS).max(0);
-    let name = ManifestName { shard, timeline, time_ms, entries: part.entries, log_from_ms };
+    let recorded = backup.for_shard(shard.0, timeline).map_or(began, |known| known.complete_until);
+    let log_from = (began.min(recorded) - MAX_CLOCK_OFFSET).max(Timestamp::EPOCH);
+    let name = ManifestName { shard, timeline, time, entries: part.entries, log_from };
     bucket.create(name, manifest.text().into()).await?;
     let tables = ShardBackup {
         timeline,
         entries: part.entries,
-        complete_ms: began_ms,
-        tables_ms: time_ms,
+        complete_until: began,
+        tables_exported: time,
         tables_core: cluster.id(),
         tables_round: backup.tables_round,
     };

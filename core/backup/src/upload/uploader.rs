@@ -9,6 +9,7 @@ use tributary_identity::NodeIdentity;
 use tributary_metadata::{BackupChange, MetadataCommand};
 use tributary_proto::ShardId;
 use tributary_raft::Cluster;
+use tributary_time::Timestamp;
 
 use crate::error::{BackupError, Result};
 use crate::objects::bucket::Bucket;
@@ -60,13 +61,13 @@ impl Uploader {
             }
             _ => return Err(BackupError::NotShared { url }),
         }
-        self.record(id, BackupChange::BeginBackup { now_ms: self.now_ms() }).await
+        self.record(id, BackupChange::BeginBackup { now: self.now() }).await
     }
 
     /// The time for the names of objects. Later objects can never have an earlier one, so it must
     /// not follow a wrong clock far ahead.
-    pub(crate) fn now_ms(&self) -> i64 {
-        self.cluster.steady_now_ms()
+    pub(crate) fn now(&self) -> Timestamp {
+        self.cluster.steady_now()
     }
 
     /// Records an upload that began after `connect` had returned `id`. Edges rely on the record, so
@@ -82,7 +83,7 @@ impl Uploader {
 
     /// Returns the current retention cutoffs, or `None` while the clocks of the cores do not agree.
     pub(crate) fn retention(&self) -> Option<Retention> {
-        Some(Retention::new(&self.options, self.cluster.deletion_ms()?))
+        Some(Retention::new(&self.options, self.cluster.deletion_time()?))
     }
 
     pub(crate) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {

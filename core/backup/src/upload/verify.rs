@@ -8,7 +8,7 @@ use futures::StreamExt;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 use tributary_metadata::{BackupChange, Verification};
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 
 use super::check::check_restore;
 use super::uploader::Uploader;
@@ -21,8 +21,8 @@ use crate::objects::retention::{Retention, by_shard, day_of};
 use crate::objects::selection::Selector;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-const CHECK_EVERY_MS: u64 = 30 * 60_000;
-const VERIFY_EVERY_MS: i64 = 7 * DAY_MS;
+const CHECK_EVERY: Millis = Millis::from_mins(30);
+const VERIFY_EVERY: Millis = Millis::from_days(7);
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 
 /// The most problems that the cluster metadata lists. All are logged.
@@ -32,7 +32,7 @@ const MAX_PROBLEMS: usize = 20;
 pub(crate) struct Upkeep {
     /// The day up to which the log has expired, as of the last pruning.
     pruned_to_day: Option<i64>,
-    checked_ms: i64,
+    checked: Timestamp,
     selector: Selector,
 }
 
@@ -40,7 +40,7 @@ impl Upkeep {
     /// Runs one round of upkeep, and returns the delay until the next one.
     pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
         let cluster = &uploader.cluster;
-        let now_ms = uploader.now_ms();
+        let now = uploader.now();
         let state = cluster.metadata();
         let backup = &state.backup;
         if !cluster.leads_metadata() || backup.id == 0 {
@@ -48,29 +48,29 @@ impl Upkeep {
             return Ok(LOOK_EVERY);
         }
         if let Some(retention) = uploader.retention()
-            && self.pruned_to_day != Some(day_of(retention.point_in_time_ms))
+            && self.pruned_to_day != Some(day_of(retention.point_in_time))
         {
             uploader.connect().await?;
-            self.pruned_to_day = Some(day_of(retention.point_in_time_ms));
+            self.pruned_to_day = Some(day_of(retention.point_in_time));
             // A bucket that forbids deletes still takes backups.
             if let Err(error) = prune(uploader, retention).await {
                 warn!(%error, "the expired log cannot be deleted from the backup; will retry tomorrow");
             }
         }
-        let Verification { round, ended_ms, .. } = backup.verification;
-        let is_interrupted = round > 0 && ended_ms == 0;
+        let Verification { round, ended, .. } = backup.verification;
+        let is_interrupted = round > 0 && ended == Timestamp::EPOCH;
         if round < backup.verification_round
             || is_interrupted
-            || now_ms - ended_ms.max(backup.began_ms) >= VERIFY_EVERY_MS
+            || now - ended.max(backup.began) >= VERIFY_EVERY
         {
             let id = uploader.connect().await?;
             let round = backup.verification_round.max(round + u64::from(!is_interrupted));
             let progress = Verification { round, ..Verification::default() };
             let verifier = Verifier { uploader, id, progress, report_at: Instant::now() };
             Box::pin(verifier.run(&mut self.selector)).await?;
-        } else if now_ms.abs_diff(self.checked_ms) >= CHECK_EVERY_MS {
+        } else if now.abs_diff(self.checked) >= CHECK_EVERY {
             Box::pin(self.look_for_missing_objects(uploader)).await?;
-            self.checked_ms = now_ms;
+            self.checked = now;
         }
         Ok(LOOK_EVERY)
     }
@@ -108,9 +108,9 @@ fn note_problem(Verification { problems, .. }: &mut Verification, problem: Strin
 }
 
 async fn prune(Uploader { bucket, .. }: &Uploader, retention: Retention) -> Result<()> {
-    let from_ms = retention.log_from_ms(&bucket.names(MANIFESTS).await?);
+    let from = retention.log_from(&bucket.names(MANIFESTS).await?);
     let log: Vec<LogName> = bucket.names(LOG).await?;
-    bucket.delete(log.into_iter().filter(|name| name.time_ms < from_ms).collect()).await?;
+    bucket.delete(log.into_iter().filter(|name| name.time < from).collect()).await?;
     for folder in [METADATA, RULES] {
         let (_, expired) = retention.divide::<StateName>(&bucket.names(folder).await?);
         bucket.delete(expired).await?;
@@ -129,7 +129,7 @@ impl Verifier<'_> {
     async fn run(mut self, selector: &mut Selector) -> Result<()> {
         let Uploader { bucket, cluster, .. } = self.uploader;
         let manifests = by_shard(&bucket.names(MANIFESTS).await?);
-        let log = bucket.list_log(0, i64::MAX).await?;
+        let log = bucket.list_log(Timestamp::EPOCH, Timestamp::MAX).await?;
         let tables = bucket.list::<TableName>(TABLES).await?;
         self.progress.total_bytes = log
             .iter()
@@ -154,7 +154,7 @@ impl Verifier<'_> {
             request_tables(self.uploader, self.id).await?;
         }
         let finished = Verification {
-            ended_ms: cluster.steady_now_ms(),
+            ended: cluster.steady_now(),
             read_bytes: self.progress.total_bytes,
             ..self.progress
         };

@@ -24,8 +24,9 @@ use tributary_proto::link::{CountLabelSets, LabelSetCounts, TenantCounts};
 use tributary_query::source::SourceError;
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
-use tributary_runtime::{DAY_MS, Metric};
+use tributary_runtime::Metric;
 use tributary_store::View;
+use tributary_time::{Millis, Timestamp};
 
 use self::report::Reporter;
 pub(crate) use self::restrictions::MAX_HONEST_NAMES;
@@ -57,14 +58,14 @@ impl Cardinality {
     /// Reports a tenant's label sets of today, compared with yesterday. Each list has its
     /// `max_rows` largest rows.
     pub async fn report(&self, tenant: &Tenant, max_rows: usize) -> CardinalityReport {
-        let now_ms = self.cluster.now_ms();
-        let count = async |day_ms| {
-            let request = CountLabelSets { day_ms, tenant: Some(tenant.to_string()) };
+        let now = self.cluster.now();
+        let count = async |day: Timestamp| {
+            let request = CountLabelSets { day_ms: day.as_ms(), tenant: Some(tenant.to_string()) };
             let (mut counts, is_exact) = self.count(request).await;
             (counts.remove(tenant.as_str()).unwrap_or_default(), is_exact)
         };
-        let (today, is_today_exact) = count(now_ms).await;
-        let (yesterday, is_yesterday_exact) = count(now_ms - DAY_MS).await;
+        let (today, is_today_exact) = count(now).await;
+        let (yesterday, is_yesterday_exact) = count(now - Millis::DAY).await;
         let registry = &self.cluster.access().tenant_registry();
         let reporter = Reporter { tenant, registry, naming: self.series.naming(), max_rows };
         let is_exact = is_today_exact && is_yesterday_exact;
@@ -74,7 +75,7 @@ impl Cardinality {
     /// Counts the label sets of all tenants to which the limit `label_sets` applies. Also returns
     /// whether each shard was counted once, which is not so while leaders change.
     pub(crate) async fn count_today(&self) -> (Counts, bool) {
-        self.count(CountLabelSets { day_ms: self.cluster.now_ms(), tenant: None }).await
+        self.count(CountLabelSets { day_ms: self.cluster.now().as_ms(), tenant: None }).await
     }
 
     pub(crate) fn latest(&self) -> Arc<Counts> {
@@ -147,10 +148,11 @@ impl Cardinality {
     ) -> Result<(), SourceError> {
         for tenant in view.tenants() {
             let counts = counts.entry(tenant.to_string()).or_default();
+            let day = Timestamp::from_ms(request.day_ms);
             if request.tenant.is_none() {
-                SpanSeries::count_limited(view, &tenant, request.day_ms, counts).await?;
+                SpanSeries::count_limited(view, &tenant, day, counts).await?;
             } else if request.tenant() == tenant.as_str() {
-                self.series.count_all(view, &tenant, request.day_ms, counts).await?;
+                self.series.count_all(view, &tenant, day, counts).await?;
             }
         }
         Ok(())

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use tributary_metadata::RetentionPolicy;
 use tributary_model::Duration;
-use tributary_runtime::DAY_MS;
 use tributary_store::DayBytes;
+use tributary_time::Millis;
 
 /// The number of finished days whose mean is assumed for each coming day. A week has weekdays and
 /// a weekend.
@@ -149,7 +149,7 @@ impl TenantData {
 /// The number of days on which a day's data is on disk. Data expires at midnight, once the end of
 /// its day is older than the retention.
 fn lifetime_days(retention: Duration) -> i64 {
-    retention.as_ms().div_ceil(DAY_MS as u64) as i64 + 1
+    retention.as_ms().div_ceil(Millis::DAY.as_ms() as u64) as i64 + 1
 }
 
 #[cfg(test)]

@@ -9,8 +9,9 @@ use tokio::time::sleep;
 use tracing::{debug, info, warn};
 use tributary_admin_proto::DiskStatus;
 use tributary_raft::Cluster;
-use tributary_runtime::{DAY_MS, Metric, metric_specs};
+use tributary_runtime::{Metric, metric_specs};
 use tributary_store::DayBytes;
+use tributary_time::Millis;
 
 use super::forecast::{Forecast, TenantData, forecast};
 use super::overhead::Overhead;
@@ -108,7 +109,7 @@ impl DiskMonitor {
         let overhead_bytes = overhead.add(used_bytes.saturating_sub(stored_bytes));
         let available_bytes =
             space.size_bytes.saturating_sub(stored_bytes + overhead_bytes + space.margin_bytes());
-        let today = self.cluster.now_ms().div_euclid(DAY_MS);
+        let today = self.cluster.now().as_ms().div_euclid(Millis::DAY.as_ms());
         *self.forecast.lock() = forecast(&tenants, today, available_bytes);
         Ok(())
     }

@@ -10,6 +10,7 @@ use tributary_model::Tenant;
 use tributary_proto::link::CloseEdges;
 use tributary_proto::{EdgeId, ProposeError};
 use tributary_raft::Cluster;
+use tributary_time::Timestamp;
 use tributary_tls::pki::PeerName;
 
 use super::service::{TOO_OLD_FOR_LABELS, can_follow};
@@ -65,7 +66,7 @@ impl EdgeRegistry {
             cluster
                 .change(MetadataCommand::EndRegistration {
                     key: registration.key.clone(),
-                    now_ms: cluster.now_ms(),
+                    now: cluster.now(),
                 })
                 .await?;
         }
@@ -94,18 +95,18 @@ impl EdgeRegistry {
     }
 
     /// The time up to which each region is complete for a tenant.
-    pub fn regions(&self, tenant: &Tenant) -> BTreeMap<String, i64> {
+    pub fn regions(&self, tenant: &Tenant) -> BTreeMap<String, Timestamp> {
         let mut regions = BTreeMap::new();
         let may_feed = |edge: &EdgeStatus| {
             let tenants = edge.scope.as_ref().and_then(|scope| scope.tenants.as_ref());
             tenants.is_none_or(|tenants| tenants.names.iter().any(|name| name == tenant.as_str()))
         };
         for edge in self.list_from(&StatusResponse::default()).into_iter().filter(may_feed) {
-            if let Some(to_ms) = edge.complete_to_ms {
+            if let Some(to) = edge.complete_to_ms.map(Timestamp::from_ms) {
                 regions
                     .entry(edge.region)
-                    .and_modify(|known: &mut i64| *known = to_ms.min(*known))
-                    .or_insert(to_ms);
+                    .and_modify(|known: &mut Timestamp| *known = to.min(*known))
+                    .or_insert(to);
             }
         }
         regions
@@ -115,15 +116,16 @@ impl EdgeRegistry {
     pub fn list_from(&self, status: &StatusResponse) -> Vec<EdgeStatus> {
         let reports = &status.edges;
         let state = self.cluster.metadata();
-        let mut complete_to_ms = HashMap::<String, i64>::new();
+        let mut complete_to = HashMap::<String, Timestamp>::new();
         for view in self.cluster.store().views() {
-            for (producer, watermark_ms) in &*view.completeness().live {
-                let lowest = complete_to_ms.entry(producer.edge.to_string()).or_insert(i64::MAX);
-                *lowest = (*lowest).min(*watermark_ms);
+            for (producer, watermark) in &*view.completeness().live {
+                let lowest = complete_to.entry(producer.edge.to_string()).or_insert(Timestamp::MAX);
+                *lowest = (*lowest).min(*watermark);
             }
         }
-        let complete_to_ms =
-            |id: &str| complete_to_ms.get(id).copied().filter(|to_ms| *to_ms > i64::MIN);
+        let complete_to_ms = |id: &str| {
+            complete_to.get(id).copied().filter(|to| *to > Timestamp::MIN).map(Timestamp::as_ms)
+        };
         let status = |(id, member): (&String, &EdgeMember)| {
             let report =
                 reports.iter().find(|report| report.id == *id).cloned().unwrap_or_default();
@@ -132,7 +134,7 @@ impl EdgeRegistry {
                 region: member.region.clone(),
                 id: id.clone(),
                 complete_to_ms: complete_to_ms(id),
-                signed_off_ms: member.signed_off_ms,
+                signed_off_ms: member.signed_off.map(Timestamp::as_ms),
                 scope: state.registrations.scope_of(&member.name).map(Field::to_field),
                 is_connected: report.is_connected && member.is_awaited(),
                 is_lagging: report.registry_version < state.tenant_registry.version
@@ -167,10 +169,10 @@ impl EdgeRegistry {
 
     /// Forgets the edges that have signed off long ago, if this core leads the cluster metadata.
     pub(crate) async fn expire(&self) {
-        let now_ms = self.cluster.now_ms();
+        let now = self.cluster.now();
         if self.cluster.leads_metadata()
-            && self.cluster.metadata().edges.values().any(|edge| edge.has_expired(now_ms))
-            && let Err(error) = self.cluster.change(MetadataCommand::ExpireEdges { now_ms }).await
+            && self.cluster.metadata().edges.values().any(|edge| edge.has_expired(now))
+            && let Err(error) = self.cluster.change(MetadataCommand::ExpireEdges { now }).await
         {
             debug!(%error, "the edges that have signed off cannot be expired yet");
         }

@@ -21,8 +21,9 @@ use tributary_model::{
 use tributary_proto::link::{CheckIds, CheckedIds, IdsOfDay};
 use tributary_proto::{DeltaBatch, ProducerMessage, ProposeError, ShardId};
 use tributary_raft::{Cluster, ReplicationError};
-use tributary_runtime::{DAY_MS, off_runtime_if_large};
+use tributary_runtime::off_runtime_if_large;
 use tributary_store::DeleteRequest;
+use tributary_time::{Millis, Timestamp};
 use tributary_tls::pki::PeerName;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
@@ -104,7 +105,7 @@ impl RowFilter<'_> {
             return Err(self.malformed("the batch does not have the digest that it states"));
         }
         let mut tenants = BTreeSet::new();
-        let mut from_ms = self.cluster.now_ms();
+        let mut from = self.cluster.now();
         let keep = |tenant: &Tenant, row: &Section<'_>| {
             let is_kept = match *row {
                 Section::Series { id, labels: None, .. } => {
@@ -114,13 +115,13 @@ impl RowFilter<'_> {
             };
             if !is_kept && !self.may_be_own_metric(tenant, row) {
                 tenants.insert(tenant.clone());
-                from_ms = from_ms.min(first_time_ms(row));
+                from = from.min(first_time(row));
             }
             is_kept
         };
         let filtered = off_runtime_if_large(bytes, || filter_batch(&batch.payload, keep));
         batch.payload = filtered.map_err(|error| self.malformed(error))?.into();
-        self.record(from_ms, tenants).await
+        self.record(from, tenants).await
     }
 
     /// Removes the exemplars outside the scope from a payload. They add nothing to the counters, so
@@ -139,8 +140,7 @@ impl RowFilter<'_> {
             for (id, group_exemplars) in
                 by_group.iter().filter(|(id, _)| !known.contains(seed, id.0))
             {
-                let day =
-                    group_exemplars.iter().next().map_or(0, |(minute_ms, _)| day_of(minute_ms));
+                let day = group_exemplars.iter().next().map_or(0, |(minute, _)| day_of(minute));
                 unknown.entry((tenant.clone(), day, true)).or_default().insert(id.0);
             }
         }
@@ -225,7 +225,9 @@ impl RowFilter<'_> {
             admitted.await.map_err(|error| self.unavailable(error))?;
             let days = chunk.iter().map(|((tenant, day, are_groups), ids)| IdsOfDay {
                 tenant: tenant.to_string(),
-                day_ms: day.saturating_mul(DAY_MS).saturating_add(DAY_MS / 2),
+                day_ms: day
+                    .saturating_mul(Millis::DAY.as_ms())
+                    .saturating_add((Millis::DAY / 2).as_ms()),
                 are_groups: *are_groups,
                 ids: ids.iter().flat_map(|id| id.to_be_bytes()).collect(),
             });
@@ -263,7 +265,7 @@ impl RowFilter<'_> {
     /// scope are warned of it, or the edge could put a warning on the queries of any tenant.
     async fn record(
         &self,
-        from_ms: i64,
+        from: Timestamp,
         mut tenants: BTreeSet<Tenant>,
     ) -> Result<(), ProposeError> {
         let metadata = self.cluster.metadata();
@@ -284,7 +286,7 @@ impl RowFilter<'_> {
         let loss = DataLoss {
             edges: [self.edge.to_string()].into(),
             tenants: if lacks_labels { scope.tenants.clone() } else { Some(BTreeSet::new()) },
-            ..DataLoss::after(LossCause::OutsideScope, from_ms, self.cluster.now_ms(), shards)
+            ..DataLoss::after(LossCause::OutsideScope, from, self.cluster.now(), shards)
         };
         if !metadata.losses.has(&loss) {
             self.throttle.admit_change().await.map_err(|error| self.unavailable(error))?;
@@ -338,7 +340,8 @@ pub(crate) async fn check_ids(
             }
             Ok(())
         };
-        let read = view.visit_index_of_day(&tenant, *day_ms, *are_groups, visit).await;
+        let day = Timestamp::from_ms(*day_ms);
+        let read = view.visit_index_of_day(&tenant, day, *are_groups, visit).await;
         read.map_err(|_| ReplicationError::Lagging)?;
         *ids = own.into();
     }
@@ -388,15 +391,15 @@ fn ids_in(bytes: &[u8]) -> impl Iterator<Item = u128> {
     bytes.as_chunks().0.iter().map(|id| u128::from_be_bytes(*id))
 }
 
-fn first_time_ms(row: &Section<'_>) -> i64 {
-    let mut first_ms = i64::MAX;
+fn first_time(row: &Section<'_>) -> Timestamp {
+    let mut first = Timestamp::MAX;
     match *row {
         Section::Group { deltas, .. } => {
-            let _ =
-                deltas.each(None, &mut Delta::default(), |end, _| first_ms = first_ms.min(end.0));
+            let _ = deltas
+                .each(None, &mut Delta::default(), |end, _| first = first.min(end.timestamp()));
         }
-        Section::Series { points: [(time_ms, _), ..], .. } => first_ms = *time_ms,
+        Section::Series { points: [(time, _), ..], .. } => first = *time,
         _ => {}
     }
-    first_ms
+    first
 }

@@ -3,10 +3,10 @@
 use tributary_admin_proto::{BackupStatus, CoreStatus, VerificationStatus};
 use tributary_metadata::{BackupGap, ClusterMetadata, Verification};
 use tributary_model::rfc3339;
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 
-/// The backup may lag by this many milliseconds without a warning.
-const MAX_LAG_MS: i64 = 120_000;
+/// The backup may lag by this much without a warning.
+const MAX_LAG: Millis = Millis::from_mins(2);
 
 /// The status of the backup. `None` if no core has a backup URL.
 pub(super) fn backup_status(state: &ClusterMetadata) -> Option<BackupStatus> {
@@ -15,16 +15,16 @@ pub(super) fn backup_status(state: &ClusterMetadata) -> Option<BackupStatus> {
     let pending = backup
         .all_shards(membership)
         .filter(|shard| shard.is_none_or(|shard| shard.tables_round < backup.tables_round));
-    let Verification { round, ended_ms, read_bytes, total_bytes, problems } =
+    let Verification { round, ended, read_bytes, total_bytes, problems } =
         backup.verification.clone();
     Some(BackupStatus {
         url: membership.backup_url()?.to_owned(),
-        complete_ms: backup.complete_ms(membership),
+        complete_ms: backup.complete_until(membership).map(Timestamp::as_ms),
         pending_shards: pending.count() as u32,
-        verified_ms: (backup.verified_ms > 0).then_some(backup.verified_ms),
+        verified_ms: (backup.verified > Timestamp::EPOCH).then_some(backup.verified.as_ms()),
         verification: Some(VerificationStatus {
             round,
-            is_finished: ended_ms > 0,
+            is_finished: ended > Timestamp::EPOCH,
             read_bytes,
             total_bytes,
             problems,
@@ -34,7 +34,7 @@ pub(super) fn backup_status(state: &ClusterMetadata) -> Option<BackupStatus> {
 
 pub(super) fn backup_warnings(
     state: &ClusterMetadata,
-    now_ms: i64,
+    now: Timestamp,
     cores: &[CoreStatus],
 ) -> Vec<String> {
     let failing = cores.iter().filter(|core| !core.backup_problem.is_empty());
@@ -47,19 +47,17 @@ pub(super) fn backup_warnings(
             core.name
         ));
     }
-    if let Some(lag_ms) =
-        state.backup.complete_ms(&state.membership).map(|then_ms| now_ms - then_ms)
-        && lag_ms > MAX_LAG_MS
+    if let Some(lag) = state.backup.complete_until(&state.membership).map(|then| now - then)
+        && lag > MAX_LAG
     {
         warnings.push(format!(
             "the backup lags by {} s, and the edges keep what it lacks: see the logs of the cores",
-            lag_ms / 1000
+            lag.as_secs()
         ));
     }
-    if let Some(BackupGap { from_ms, to_ms }) =
-        state.backup.gap.filter(|gap| now_ms - gap.to_ms < DAY_MS)
+    if let Some(BackupGap { from, to }) = state.backup.gap.filter(|gap| now - gap.to < Millis::DAY)
     {
-        let [from, to] = [from_ms, to_ms].map(rfc3339::format);
+        let [from, to] = [from, to].map(rfc3339::format);
         warnings.push(format!(
                 "the backup is complete again, but no moment between {from} and {to} can be restored, since the log was too small to hold that time: raise store.max_log_size"
             ));

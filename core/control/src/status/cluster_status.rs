@@ -20,6 +20,7 @@ use tributary_proto::link::Status;
 use tributary_raft::{Cluster, ReplicationError};
 use tributary_rules::{Rules, RulesHealth};
 use tributary_store::{EntryId, ShardFailure};
+use tributary_time::{Millis, Timestamp};
 use tributary_tls::pki::PeerName;
 
 use super::backup::{backup_status, backup_warnings};
@@ -133,11 +134,11 @@ impl ClusterStatus {
         let mut shards = Vec::new();
         for view in views {
             let bytes = view.total_bytes().await.unwrap_or(0);
-            let complete_to_ms =
+            let complete_to =
                 view.completeness().for_awaited_edges(|edge| membership.is_awaited(edge));
             shards.push(ShardStatus {
                 bytes,
-                complete_to_ms,
+                complete_to_ms: complete_to.map(Timestamp::as_ms),
                 ..self.own_replica(
                     view.shard().into(),
                     view.entries(),
@@ -172,7 +173,7 @@ impl ClusterStatus {
             to: id_text(to),
             relay: relay.map(id_text).unwrap_or_default(),
         });
-        let RulesHealth { lag_ms: rules_lag_ms, notification_problems, lagging_tenants } =
+        let RulesHealth { lag: rules_lag, notification_problems, lagging_tenants } =
             self.rules.health();
         let mut warnings: Vec<_> = about_past_revert(&self.cluster).into_iter().collect();
         warnings.extend(lagging_tenants);
@@ -181,7 +182,7 @@ impl ClusterStatus {
             shards,
             cores: vec![CoreStatus {
                 faulty_links: faulty_links.collect(),
-                rules_lag_ms,
+                rules_lag_ms: rules_lag.map(Millis::as_ms),
                 notification_problems,
                 round_trips_us,
                 registry_version: self.cluster.access().tenant_registry().version,
@@ -245,7 +246,7 @@ impl ClusterStatus {
                 problem: reports[id].as_ref().err().map(ToString::to_string).unwrap_or_default(),
                 is_up: reports[id].is_ok(),
                 phase: phase(membership.departures.get(id)).into(),
-                clock_offset_ms: condition.map(|core| core.clock_offset_ms),
+                clock_offset_ms: condition.map(|core| core.clock_offset.as_ms()),
                 disk_latency_us: condition.and_then(|core| Some(core.latencies?.disk_us)),
                 slow_cause: condition.map_or("", |core| core.slow_cause.label()).into(),
                 is_reverted: condition.is_some_and(|core| core.is_reverted),
@@ -282,7 +283,7 @@ impl ClusterStatus {
         status.warnings.extend(gray_failure_warnings(&self.cluster, &status, &diverged));
         let first_hand = reports.into_values().flatten().flat_map(|report| report.warnings);
         status.warnings.extend(first_hand);
-        status.warnings.extend(backup_warnings(&metadata, self.cluster.now_ms(), &status.cores));
+        status.warnings.extend(backup_warnings(&metadata, self.cluster.now(), &status.cores));
         status
     }
 
@@ -394,8 +395,8 @@ impl ClusterStatus {
 fn loss_status(loss: &DataLoss) -> LossStatus {
     LossStatus {
         id: loss.id,
-        from_ms: (loss.from_ms > 0).then_some(loss.from_ms),
-        to_ms: loss.to_ms,
+        from_ms: (loss.from > Timestamp::EPOCH).then_some(loss.from.as_ms()),
+        to_ms: loss.to.as_ms(),
         period: loss.period(),
         shards: loss.shards.iter().copied().map(u32::from).collect(),
         causes: loss.causes.iter().map(ToString::to_string).collect(),

@@ -4,28 +4,30 @@ use std::collections::BTreeMap;
 
 use tributary_proto::EdgeId;
 use tributary_raft::Cluster;
+use tributary_time::{Millis, Timestamp};
 
 /// The lag of each edge in this core's shards, by its name and region. An edge with several ids lags
 /// as much as the slowest of them, since queries wait for each.
-pub(super) fn edge_lags_ms(cluster: &Cluster) -> BTreeMap<(String, String), i64> {
-    let mut by_id = BTreeMap::<EdgeId, i64>::new();
+pub(super) fn edge_lags(cluster: &Cluster) -> BTreeMap<(String, String), Millis> {
+    let mut by_id = BTreeMap::<EdgeId, Timestamp>::new();
     for view in cluster.store().views() {
         let completeness = view.completeness();
-        for (producer, watermark_ms) in completeness.live.iter() {
-            if *watermark_ms > i64::MIN {
-                let lowest_ms = by_id.entry(producer.edge).or_insert(i64::MAX);
-                *lowest_ms = (*lowest_ms).min(*watermark_ms);
+        for (producer, watermark) in completeness.live.iter() {
+            if *watermark > Timestamp::MIN {
+                let lowest = by_id.entry(producer.edge).or_insert(Timestamp::MAX);
+                *lowest = (*lowest).min(*watermark);
             }
         }
     }
     let state = cluster.metadata();
-    let now_ms = cluster.now_ms();
+    let now = cluster.now();
     let mut by_name = BTreeMap::new();
-    for (id, watermark_ms) in by_id {
+    for (id, watermark) in by_id {
         if let Some(edge) = state.edges.get(&id.to_string()).filter(|edge| !edge.is_core()) {
             let name = edge.name.short().to_owned();
-            let lag_ms = by_name.entry((name, edge.region.clone())).or_insert(i64::MIN);
-            *lag_ms = now_ms.saturating_sub(watermark_ms).max(*lag_ms);
+            let own = now.saturating_since(watermark);
+            let lag = by_name.entry((name, edge.region.clone())).or_insert(own);
+            *lag = own.max(*lag);
         }
     }
     by_name

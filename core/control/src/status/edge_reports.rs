@@ -8,6 +8,7 @@ use tributary_proto::EdgeId;
 use tributary_proto::link::NodeUsage;
 use tributary_proto::node::{EdgeLink, TenantUse};
 use tributary_raft::Cluster;
+use tributary_time::{Millis, Timestamp};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EdgeReport {
@@ -17,10 +18,10 @@ pub(crate) struct EdgeReport {
     pub(crate) registry_version: u64,
     pub(crate) tenants: BTreeMap<String, TenantUse>,
     /// How far the edge's clock is ahead of the cluster time. Release 0.1.0 does not say.
-    pub(crate) clock_offset_ms: Option<i64>,
+    pub(crate) clock_offset: Option<Millis>,
     pub(crate) link: Option<EdgeLink>,
     /// When the report arrived at this core.
-    pub(crate) at_ms: i64,
+    pub(crate) arrived_at: Timestamp,
 }
 
 pub(crate) struct EdgeReports {
@@ -31,7 +32,7 @@ pub(crate) struct EdgeReports {
 impl EdgeReports {
     /// An edge that has not reported for this long counts as unreachable. It reports every ten
     /// seconds.
-    pub(crate) const UNREACHABLE_AFTER_MS: i64 = 30_000;
+    pub(crate) const UNREACHABLE_AFTER: Millis = Millis::from_secs(30);
 
     pub(crate) fn new(cluster: Cluster) -> Self {
         EdgeReports { cluster, by_edge: Mutex::default() }
@@ -42,11 +43,11 @@ impl EdgeReports {
         let reports = self.by_edge.lock();
         let status = |(id, report): (&EdgeId, &EdgeReport)| EdgeStatus {
             id: id.to_string(),
-            reported_ms: Some(report.at_ms),
+            reported_ms: Some(report.arrived_at.as_ms()),
             waiting_messages: report.waiting_messages,
             waiting_bytes: report.waiting_bytes,
             registry_version: report.registry_version,
-            clock_offset_ms: report.clock_offset_ms,
+            clock_offset_ms: report.clock_offset.map(Millis::as_ms),
             link: report.link,
             is_connected: self.is_recent(report),
             ..EdgeStatus::default()
@@ -70,12 +71,12 @@ impl EdgeReports {
     }
 
     fn is_recent(&self, report: &EdgeReport) -> bool {
-        (self.cluster.now_ms() - report.at_ms).abs() <= Self::UNREACHABLE_AFTER_MS
+        self.cluster.now().abs_diff(report.arrived_at) <= Self::UNREACHABLE_AFTER
     }
 
     /// Stores an edge's report. Returns whether the edge was unreachable before.
     pub(crate) fn add(&self, edge: EdgeId, report: EdgeReport) -> bool {
-        let report = EdgeReport { at_ms: self.cluster.now_ms(), ..report };
+        let report = EdgeReport { arrived_at: self.cluster.now(), ..report };
         let mut reports = self.by_edge.lock();
         let before = reports.insert(edge, report);
         before.is_none_or(|before| !self.is_recent(&before))

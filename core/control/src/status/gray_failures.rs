@@ -8,14 +8,15 @@ use tributary_admin_proto::json::name;
 use tributary_admin_proto::{CoreStatus, StatusResponse};
 use tributary_model::rfc3339;
 use tributary_raft::Cluster;
-use tributary_runtime::{DAY_MS, MAX_CLOCK_OFFSET_MS};
+use tributary_runtime::MAX_CLOCK_OFFSET;
+use tributary_time::Millis;
 
-use super::edge_lags::edge_lags_ms;
+use super::edge_lags::edge_lags;
 
 /// An edge is late from this lag on, as in the alert `TributaryEdgeLagging`.
-const MAX_EDGE_LAG_MS: i64 = 120_000;
+const MAX_EDGE_LAG: Millis = Millis::from_mins(2);
 /// Data expires by whole days, so a smaller lag of the deletion clock hardly matters.
-const MAX_DELETION_LAG_MS: i64 = DAY_MS;
+const MAX_DELETION_LAG: Millis = Millis::DAY;
 /// How long the status tells of a reverted disk, as the alert `TributaryCoreReverted` does.
 const REVERT_WARNING: Duration = Duration::from_secs(15 * 60);
 /// The most edges that one warning names.
@@ -97,16 +98,15 @@ fn about_slowness(core: &CoreStatus) -> Option<String> {
 }
 
 fn about_clock(core: &CoreStatus) -> Option<String> {
-    let offset = wrong_by(core.clock_offset_ms?)?;
+    let offset = wrong_by(Millis::from_ms(core.clock_offset_ms?))?;
     Some(format!("the clock of {} is {offset}: check its time synchronisation", core.name))
 }
 
 /// Describes the offset of a clock from the cluster time. `None` if it is within the tolerance.
-fn wrong_by(offset_ms: i64) -> Option<String> {
-    let direction = if offset_ms > 0 { "ahead of" } else { "behind" };
-    let size_ms = offset_ms.unsigned_abs();
-    (size_ms > MAX_CLOCK_OFFSET_MS)
-        .then(|| format!("{} s {direction} the cluster time", size_ms / 1000))
+fn wrong_by(offset: Millis) -> Option<String> {
+    let direction = if offset > Millis::ZERO { "ahead of" } else { "behind" };
+    let size = offset.abs();
+    (size > MAX_CLOCK_OFFSET).then(|| format!("{} s {direction} the cluster time", size.as_secs()))
 }
 
 fn about_deletion(cluster: &Cluster, status: &StatusResponse) -> Option<String> {
@@ -117,24 +117,26 @@ fn about_deletion(cluster: &Cluster, status: &StatusResponse) -> Option<String> 
                 .into()
         });
     }
-    let now_ms = cluster.now_ms();
-    let deletion_ms =
-        cluster.deletion_ms().filter(|time_ms| now_ms - time_ms > MAX_DELETION_LAG_MS)?;
+    let now = cluster.now();
+    let deletion_time = cluster.deletion_time()?.timestamp();
+    if now - deletion_time <= MAX_DELETION_LAG {
+        return None;
+    }
     Some(format!(
         "the cluster time has jumped ahead, or the cluster was stopped, so data expires as if it were {}: if {} is the right time, run 'tributary ctl clock confirm', and otherwise correct the clocks",
-        rfc3339::format(deletion_ms),
-        rfc3339::format(now_ms)
+        rfc3339::format(deletion_time),
+        rfc3339::format(now)
     ))
 }
 
 fn about_edges(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
     let metadata = cluster.metadata();
-    let late = edge_lags_ms(cluster).into_iter().filter(|(_, lag_ms)| *lag_ms > MAX_EDGE_LAG_MS);
-    let late = late.map(|((name, _), lag_ms)| format!("{name} by {} s", lag_ms / 1000));
+    let late = edge_lags(cluster).into_iter().filter(|(_, lag)| *lag > MAX_EDGE_LAG);
+    let late = late.map(|((name, _), lag)| format!("{name} by {} s", lag.as_secs()));
     let connected = status.edges.iter().filter(|edge| edge.is_connected);
     let wrong_clocks = connected.filter_map(|edge| {
         let name = metadata.edges.get(&edge.id)?.name.short();
-        Some(format!("{name} is {}", wrong_by(edge.clock_offset_ms?)?))
+        Some(format!("{name} is {}", wrong_by(Millis::from_ms(edge.clock_offset_ms?))?))
     });
     let late = short_list(late.collect()).map(|edges| format!(
         "some edges are late, so queries and rules lack their latest counts ({edges}): check that they run and reach the cores, or remove them with 'tributary ctl edge remove'"

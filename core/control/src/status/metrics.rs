@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use tributary_raft::Cluster;
 use tributary_runtime::{Metric, metric_specs};
+use tributary_time::Timestamp;
 
 use super::cluster_status::ClusterStatus;
-use super::edge_lags::edge_lags_ms;
+use super::edge_lags::edge_lags;
 use super::edge_reports::EdgeReports;
 
 pub(crate) struct NodeMetrics<'a> {
@@ -43,17 +44,17 @@ metric_specs! {
 impl NodeMetrics<'_> {
     /// The metrics about edges, the clocks of other cores, the rollout and losses.
     pub(crate) fn collect(&self) -> Vec<Metric> {
-        let now_ms = self.cluster.now_ms();
-        let lags = edge_lags_ms(self.cluster).into_iter();
+        let now = self.cluster.now();
+        let lags = edge_lags(self.cluster).into_iter();
         let mut metrics: Vec<_> = lags
-            .map(|((name, region), ms)| EDGE_LAG.with_value(&[&name, &region], ms as f64 / 1000.0))
+            .map(|((name, region), lag)| EDGE_LAG.with_value(&[&name, &region], lag.as_secs_f64()))
             .collect();
         metrics.extend(self.clock_offsets());
         metrics.extend(self.edge_clock_offsets());
-        let deletion_lag_s = self.cluster.deletion_ms().map(|time_ms| (now_ms - time_ms) / 1000);
-        metrics.extend(deletion_lag_s.map(|lag_s| DELETION_LAG.with_value(&[], lag_s as f64)));
+        let deletion_lag = self.cluster.deletion_time().map(|time| now - time.timestamp());
+        metrics.extend(deletion_lag.map(|lag| DELETION_LAG.with_value(&[], lag.as_secs() as f64)));
         metrics.push(DIVERGED.with_value(&[], self.status.diverged_raft_groups() as f64));
-        metrics.extend(self.installations(now_ms));
+        metrics.extend(self.installations(now));
         metrics.push(
             LOSSES.with_value(&[], self.cluster.metadata().losses.unacknowledged().count() as f64),
         );
@@ -62,12 +63,12 @@ impl NodeMetrics<'_> {
 
     fn clock_offsets(&self) -> Vec<Metric> {
         let cluster = self.cluster;
-        let offset_ms = |id| Some(cluster.condition_of(id)?.clock_offset_ms);
+        let offset = |id| Some(cluster.condition_of(id)?.clock_offset);
         let membership = cluster.membership();
         let others = membership.staying().filter(|(id, _)| *id != cluster.id());
         let offsets = others.filter_map(|(id, core)| {
-            let offset_ms = offset_ms(id)?.saturating_sub(offset_ms(cluster.id())?);
-            Some(CLOCK_OFFSET.with_value(&[&core.name], (offset_ms / 1000) as f64))
+            let offset = offset(id)?.saturating_sub(offset(cluster.id())?);
+            Some(CLOCK_OFFSET.with_value(&[&core.name], offset.as_secs() as f64))
         });
         offsets.collect()
     }
@@ -85,13 +86,12 @@ impl NodeMetrics<'_> {
         by_name.into_iter().map(metric).collect()
     }
 
-    fn installations(&self, now_ms: i64) -> Vec<Metric> {
+    fn installations(&self, now: Timestamp) -> Vec<Metric> {
         let state = self.cluster.metadata();
         let mut metrics = Vec::new();
         for (node, installation) in &state.rollout.nodes {
             let node = node.to_string();
-            metrics
-                .push(HAS_LOCK.with_value(&[&node], installation.lock_at(now_ms).is_some().into()));
+            metrics.push(HAS_LOCK.with_value(&[&node], installation.lock_at(now).is_some().into()));
             metrics.push(FAILED_RELEASES.with_value(&[&node], installation.failures.len() as f64));
         }
         metrics

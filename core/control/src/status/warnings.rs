@@ -230,7 +230,7 @@ fn about_lost_quorum(cluster: &Cluster, status: &StatusResponse) -> String {
 mod tests {
     use tributary_metadata::Departure;
     use tributary_proto::link::{CoreMember, Levels};
-    use tributary_runtime::DAY_MS;
+    use tributary_time::Millis;
 
     use super::*;
 
@@ -238,7 +238,10 @@ mod tests {
     fn commands(in_use_days: [u64; 2], configured_days: [u64; 2]) -> Vec<String> {
         let named = |days: [u64; 2]| {
             let names = ["raw", "hours"].map(|name| format!("store.retention.{name}"));
-            names.into_iter().zip(days.map(|days| days * DAY_MS as u64)).collect::<BTreeMap<_, _>>()
+            names
+                .into_iter()
+                .zip(days.map(|days| days * Millis::DAY.as_ms() as u64))
+                .collect::<BTreeMap<_, _>>()
         };
         let in_use = Settings::from_names(&named(in_use_days));
         let command = |warning: String| {

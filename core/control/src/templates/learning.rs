@@ -22,11 +22,12 @@ use tributary_query::source::{
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
-use tributary_runtime::{DAY_MS, off_runtime};
+use tributary_runtime::off_runtime;
 use tributary_span_names::{
     NamesInUse, Proposal, ServiceTemplates, TemplateChanges, TemplateState, propose,
 };
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
 
 use super::free_bytes;
 use super::samples::{Samples, ServiceSample};
@@ -43,7 +44,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of spans in a day from which on a span name counts as established.
 const ESTABLISHED_SPANS: f64 = 100.0;
 /// How long ago the day ends in which the spans of established names are counted.
-const ESTABLISHED_BEFORE_MS: i64 = 600_000;
+const ESTABLISHED_BEFORE: Millis = Millis::from_mins(10);
 /// The free capacity below which a service gives up the templates that it no longer uses.
 const LITTLE_BYTES: usize = 8 << 10;
 /// The interval at which unused templates are looked for, and at which proposed templates get their
@@ -86,7 +87,7 @@ impl TemplateLearner {
 
     pub(crate) fn add(&self, names: ShareNames) {
         let registry = self.cluster.access().tenant_registry();
-        let day = self.cluster.now_ms() / DAY_MS;
+        let day = (self.cluster.now() - Timestamp::EPOCH) / Millis::DAY;
         let mut samples = self.samples.lock();
         for sample in names.samples {
             samples.add(sample, &registry, day);
@@ -192,7 +193,7 @@ impl TemplateLearner {
         if stored_names <= MAX_HONEST_NAMES && !sample.has_too_many_names() {
             return Ok(false);
         }
-        let earlier = self.spans_by_name(tenant, service, self.cluster.now_ms() - DAY_MS).await?;
+        let earlier = self.spans_by_name(tenant, service, self.cluster.now() - Millis::DAY).await?;
         Ok(sample.names.is_growing(|name| !earlier.contains_key(name)))
     }
 
@@ -204,8 +205,8 @@ impl TemplateLearner {
         proposal: Proposal,
         in_rules: BTreeSet<String>,
     ) -> Result<TemplateChanges, ControlError> {
-        let now_ms = self.cluster.now_ms();
-        let spans = self.spans_by_name(tenant, service, now_ms - ESTABLISHED_BEFORE_MS).await?;
+        let now = self.cluster.now();
+        let spans = self.spans_by_name(tenant, service, now - ESTABLISHED_BEFORE).await?;
         let frequent = spans.iter().filter(|(_, spans)| **spans >= ESTABLISHED_SPANS);
         let established = frequent.map(|(name, _)| name.clone()).collect();
         let registry = self.cluster.access().tenant_registry();
@@ -213,11 +214,11 @@ impl TemplateLearner {
         let in_use = NamesInUse { in_rules, established, is_only_proposed };
         let free_bytes = off_runtime(|| free_bytes(&registry, tenant, known));
         let wants_more = !proposal.is_empty();
-        let mut changes = proposal.into_changes(known, &in_use, free_bytes, now_ms);
+        let mut changes = proposal.into_changes(known, &in_use, free_bytes, now);
         let learned = known.in_state(TemplateState::Learned).count();
         if free_bytes < LITTLE_BYTES || learned >= ServiceTemplates::MAX_LEARNED {
             let is_in_use = |text: &str| spans.contains_key(text) || in_use.in_rules.contains(text);
-            changes.removed.extend(known.unused(now_ms - DAY_MS, is_in_use));
+            changes.removed.extend(known.unused(now - Millis::DAY, is_in_use));
             if wants_more && changes.is_empty() {
                 warn!(%tenant, service, "a service has no capacity for more templates: pin more general ones with 'tributary ctl template pin'");
             }
@@ -225,12 +226,12 @@ impl TemplateLearner {
         Ok(changes)
     }
 
-    /// The number of spans of each of a service's span names, in the 24 hours up to `end_ms`.
+    /// The number of spans of each of a service's span names, in the 24 hours up to `end`.
     async fn spans_by_name(
         &self,
         tenant: &Tenant,
         service: &str,
-        end_ms: i64,
+        end: Timestamp,
     ) -> Result<BTreeMap<String, f64>, ControlError> {
         let naming = self.series.naming();
         let calls = naming.metric(&Family::Spans, Metric::Calls);
@@ -241,9 +242,9 @@ impl TemplateLearner {
         let request = AggregateRequest {
             tenant: tenant.clone(),
             matchers: matchers.into(),
-            steps: Steps { start: end_ms, end: end_ms, step: DAY_MS },
-            offset: 0,
-            function: SampleFunction::Increase { range_ms: DAY_MS },
+            steps: Steps { start: end, end, step: Millis::DAY },
+            offset: Millis::ZERO,
+            function: SampleFunction::Increase { range: Millis::DAY },
             aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping }),
             only_complete: false,
         };

@@ -16,6 +16,7 @@ use tributary_runtime::{Metric, metric_specs};
 use tributary_span_names::{
     ServiceTemplates, Template, TemplateChanges, TemplateMatcher, TemplateState, check_wildcards,
 };
+use tributary_time::Timestamp;
 
 pub use self::learning::TemplateLearner;
 use crate::error::ControlError;
@@ -52,7 +53,7 @@ impl Templates {
                     TemplateState::Learned if !uses_learned => "proposed".into(),
                     state => state.name().into(),
                 },
-                added_ms: template.added_ms,
+                added_ms: template.added.as_ms(),
             }));
         }
         TemplateList { templates }
@@ -73,7 +74,7 @@ impl Templates {
             return Err(ControlError::Invalid(problem));
         }
         let known = registry.templates_of(&tenant, &service);
-        let changes = changes_of_operator(request, &known, self.cluster.now_ms())?;
+        let changes = changes_of_operator(request, &known, self.cluster.now())?;
         let new = changes.put.keys().filter(|text| !known.by_text.contains_key(*text));
         let bytes: usize = new.map(|text| Template::bytes(text)).sum();
         if bytes > 0 {
@@ -103,7 +104,7 @@ impl Templates {
 fn changes_of_operator(
     request: ChangeTemplatesRequest,
     known: &ServiceTemplates,
-    now_ms: i64,
+    now: Timestamp,
 ) -> Result<TemplateChanges, ControlError> {
     let ChangeTemplatesRequest { service, pin, reject, delete, deletes_all, .. } = request;
     let find = |text: &String| {
@@ -129,7 +130,7 @@ fn changes_of_operator(
         // A kept name has no learned wildcards, even if a rule has written it with `*`.
         let template = template.filter(|known| known.state != TemplateState::Kept);
         let word_wildcards = template.map_or(u64::MAX, |known| known.word_wildcards);
-        Ok::<_, ControlError>(Template { state, word_wildcards, added_ms: now_ms })
+        Ok::<_, ControlError>(Template { state, word_wildcards, added: now })
     };
     for text in &reject {
         // A template can be rejected before it is learned, but not corrected.

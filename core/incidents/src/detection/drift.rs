@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 
 use tributary_query::source::SourceError;
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 
 use super::past::Past;
 use crate::aggregates::{Aggregates, Names, Query, Row, Targets};
 use crate::change::{Change, ChangeKind};
 use crate::subject::{Subject, Target};
-use crate::timeline::HOUR_MS;
 use crate::totals::{Compared, LEAST_FACTOR, Totals};
 
 const EARLIER_DAYS: usize = 7;
@@ -31,23 +30,23 @@ const MAX_HOURS: i64 = 4 * 24;
 /// The totals of a subject in one hour of the day: on each earlier day, and then today.
 pub(super) struct SameHours([Totals; EARLIER_DAYS + 1]);
 
-/// Reads the hour that ends at `end_ms`, for all regions of each environment together.
+/// Reads the hour that ends at `end`, for all regions of each environment together.
 pub(super) async fn read_hours(
     aggregates: &dyn Aggregates,
     names: &mut Names,
-    end_ms: i64,
+    end: Timestamp,
 ) -> Result<BTreeMap<Subject, SameHours>, SourceError> {
     let query = Query {
         targets: Targets::Lasting,
-        start_ms: end_ms - HOUR_MS - EARLIER_DAYS as i64 * DAY_MS,
+        start: end - Millis::HOUR - EARLIER_DAYS as i64 * Millis::DAY,
         steps: EARLIER_DAYS + 1,
-        step_ms: DAY_MS,
-        range_ms: HOUR_MS,
+        step: Millis::DAY,
+        range: Millis::HOUR,
     };
     let mut by_subject = BTreeMap::new();
     let mut add = |Row { slice, target, steps }: Row<'_>| {
         let subject = Subject { slice: slice.with_all_regions(), target: target.clone() };
-        let empty = || SameHours([Totals::default().lasting(HOUR_MS); EARLIER_DAYS + 1]);
+        let empty = || SameHours([Totals::default().lasting(Millis::HOUR); EARLIER_DAYS + 1]);
         let SameHours(hours) = by_subject.entry(subject).or_insert_with(empty);
         for (day, totals) in steps {
             hours[*day] += *totals;
@@ -58,10 +57,10 @@ pub(super) async fn read_hours(
 }
 
 impl SameHours {
-    fn from_past(past: &Past, end_ms: i64) -> Self {
+    fn from_past(past: &Past, end: Timestamp) -> Self {
         SameHours(std::array::from_fn(|day| {
-            let end_ms = end_ms - (EARLIER_DAYS - day) as i64 * DAY_MS;
-            past.totals(end_ms - HOUR_MS, end_ms)
+            let end = end - (EARLIER_DAYS - day) as i64 * Millis::DAY;
+            past.totals(end - Millis::HOUR, end)
         }))
     }
 
@@ -84,13 +83,13 @@ impl SameHours {
     }
 
     /// The change of this one hour, if it may be the end of a drift.
-    pub(super) fn suspect(&self, kind: ChangeKind, end_ms: i64) -> Option<Change> {
+    pub(super) fn suspect(&self, kind: ChangeKind, end: Timestamp) -> Option<Change> {
         let totals = self.compared(kind)?;
         if !self.exceeds(kind, LEAST_FACTOR) {
             return None;
         }
         let is_lower = |earlier| NEW_HIGH * figure(kind, earlier) < figure(kind, totals.now);
-        let change = Change::new(kind, end_ms - HOUR_MS, end_ms, totals);
+        let change = Change::new(kind, end - Millis::HOUR, end, totals);
         (self.earlier().all(is_lower) && change.is_worth_an_incident()).then_some(change)
     }
 
@@ -104,16 +103,16 @@ impl SameHours {
 pub(super) fn with_start(
     mut change: Change,
     past: &Past,
-    had_incident: impl Fn(i64, i64) -> bool,
+    had_incident: impl Fn(Timestamp, Timestamp) -> bool,
 ) -> Option<Change> {
     for hours in 1..MAX_HOURS {
-        let end_ms = change.since_ms;
-        let same_hours = SameHours::from_past(past, end_ms);
+        let end = change.since;
+        let same_hours = SameHours::from_past(past, end);
         let factor = if hours < LEAST_HOURS { GOES_ON } else { NEW_HIGH };
-        if !same_hours.exceeds(change.kind, factor) || had_incident(end_ms - HOUR_MS, end_ms) {
+        if !same_hours.exceeds(change.kind, factor) || had_incident(end - Millis::HOUR, end) {
             return (hours >= LEAST_HOURS).then_some(change);
         }
-        change.since_ms -= HOUR_MS;
+        change.since -= Millis::HOUR;
         change.totals.now += same_hours.0[EARLIER_DAYS];
     }
     Some(change)
@@ -132,7 +131,9 @@ pub(super) fn root(
             hours.get(&Subject { slice: subject.slice.clone(), target: target.clone() });
         let totals =
             same_hours.filter(|hours| hours.goes_on(kind)).and_then(|hours| hours.compared(kind));
-        totals.map_or(0.0, |totals| Change::new(kind, 0, 0, totals).impact().weight())
+        totals.map_or(0.0, |totals| {
+            Change::new(kind, Timestamp::EPOCH, Timestamp::EPOCH, totals).impact().weight()
+        })
     };
     let mut root = subject.target.clone();
     let mut path = Vec::<[String; 2]>::new();

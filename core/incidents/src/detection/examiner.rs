@@ -3,21 +3,22 @@
 use std::collections::BTreeMap;
 
 use tributary_query::source::SourceError;
+use tributary_time::{Millis, Timestamp};
 
 use super::drift;
 use super::gap::Gap;
 use super::habit::is_habit;
 use super::past::{Past, unless_too_much};
-use super::track::{Candidate, NORMAL_AFTER_MS, RECENT_MS};
-use super::tracks::{MAX_DELAY_MS, Tracks};
+use super::track::{Candidate, NORMAL_AFTER, RECENT};
+use super::tracks::{MAX_DELAY, Tracks};
 use crate::aggregates::{Aggregates, Names, Query, Row, Targets};
-use crate::change::{Change, ChangeKind, Phase, STEP_MS};
+use crate::change::{Change, ChangeKind, Phase, STEP};
 use crate::incident::{Graph, Group, Record, Root, SliceNames, Symptom, Tracing, groups};
 use crate::subject::{Slice, Subject, Target};
-use crate::timeline::HOUR_MS;
+use crate::timeline::every;
 
 /// The length of the time from which an examiner learns what is usual, before it reports anything.
-pub(crate) const WARM_UP_MS: i64 = 3 * HOUR_MS / 2;
+pub(crate) const WARM_UP: Millis = Millis::from_mins(90);
 /// The number of steps in an examiner's first read. The steps of one read are a block.
 const FIRST_BLOCK_STEPS: usize = 10;
 /// The largest number of steps that are read at once.
@@ -46,11 +47,11 @@ const NO_DRIFTS: &str =
 /// Finds the changes in a tenant's data step by step, and keeps those that belong to incidents.
 pub(crate) struct Examiner {
     /// The start of the next step.
-    pub(crate) position_ms: i64,
+    pub(crate) position: Timestamp,
     /// Changes that have ended before this time are not reported.
-    reports_from_ms: i64,
+    reports_from: Timestamp,
     /// The start of the next read. Near the present it is before the position, for late spans.
-    read_from_ms: i64,
+    read_from: Timestamp,
     block_steps: usize,
     /// The number of rows in the largest read so far, which sizes the next block. A quiet block
     /// says nothing about the next one.
@@ -68,7 +69,7 @@ pub(crate) struct Examiner {
 pub(crate) struct Surroundings<'a> {
     pub(crate) aggregates: &'a dyn Aggregates,
     /// The end of the latest step that may be read.
-    pub(crate) present_ms: i64,
+    pub(crate) present: Timestamp,
     pub(crate) gaps: &'a [Gap],
     pub(crate) records: &'a BTreeMap<String, Record>,
     /// The memory that the examiner's tracks may take.
@@ -81,7 +82,7 @@ impl Examiner {
     /// Creates an examiner that continues the changes of `earlier` incidents. One read may have up
     /// to `max_points` points.
     pub(crate) fn new<'a>(
-        reports_from_ms: i64,
+        reports_from: Timestamp,
         earlier: impl Iterator<Item = &'a Record>,
         max_points: usize,
     ) -> Self {
@@ -93,11 +94,11 @@ impl Examiner {
         for symptom in symptoms.iter().filter(|symptom| !symptom.is_drift) {
             tracks.resume(&symptom.subject, symptom.change.clone());
         }
-        let position_ms = reports_from_ms - WARM_UP_MS;
+        let position = reports_from - WARM_UP;
         Examiner {
-            position_ms,
-            reports_from_ms,
-            read_from_ms: position_ms,
+            position,
+            reports_from,
+            read_from: position,
             block_steps: FIRST_BLOCK_STEPS,
             most_rows: 1,
             max_points,
@@ -114,38 +115,38 @@ impl Examiner {
         &mut self,
         around: Surroundings<'_>,
     ) -> Result<(), SourceError> {
-        let end_ms = around.present_ms.min(self.position_ms + self.block_steps as i64 * STEP_MS);
-        let start_ms = self.read_from_ms;
+        let end = around.present.min(self.position + self.block_steps as i64 * STEP);
+        let start = self.read_from;
         self.tracks.limit(around.max_bytes);
-        match self.load(around.aggregates, start_ms, end_ms).await {
+        match self.load(around.aggregates, start, end).await {
             // The next call reads a smaller block.
-            Err(SourceError::TooMuch(_)) if end_ms > self.position_ms + STEP_MS => return Ok(()),
+            Err(SourceError::TooMuch(_)) if end > self.position + STEP => return Ok(()),
             loaded => loaded?,
         }
         if let Some(live) = around.live {
             self.tracks.adopt_delays(&live.tracks);
             self.skips_drifts = live.skips_drifts;
         }
-        if end_ms == around.present_ms {
-            self.tracks.measure_delays(end_ms);
+        if end == around.present {
+            self.tracks.measure_delays(end);
         }
-        for step_ms in (start_ms..end_ms).step_by(STEP_MS as usize) {
-            self.tracks.add_step(step_ms, around.present_ms, around.gaps);
+        for step_start in every(STEP, start..end) {
+            self.tracks.add_step(step_start, around.present, around.gaps);
             self.update_symptoms();
-            let now_ms = step_ms + STEP_MS;
-            if now_ms <= self.position_ms {
+            let now = step_start + STEP;
+            if now <= self.position {
                 continue;
             }
-            if now_ms > self.reports_from_ms {
-                self.judge_changes(around, now_ms).await?;
-                if now_ms % HOUR_MS == 0 {
-                    self.follow_drifts(around, now_ms).await?;
+            if now > self.reports_from {
+                self.judge_changes(around, now).await?;
+                if now.offset_in(Millis::HOUR) == Millis::ZERO {
+                    self.follow_drifts(around, now).await?;
                 }
             }
-            self.position_ms = now_ms;
-            self.read_from_ms = now_ms.min(around.present_ms - MAX_DELAY_MS).max(start_ms);
+            self.position = now;
+            self.read_from = now.min(around.present - MAX_DELAY).max(start);
         }
-        self.tracks.tidy(end_ms);
+        self.tracks.tidy(end);
         self.search_labels(around.aggregates).await
     }
 
@@ -155,7 +156,7 @@ impl Examiner {
         let mut is_kept = vec![true; self.symptoms.len()];
         let mut drafts = Vec::new();
         for group in self.groups() {
-            let is_final = group.is_final(self.position_ms - MAX_DELAY_MS);
+            let is_final = group.is_final(self.position - MAX_DELAY);
             for at in group.indexes() {
                 is_kept[at] = !is_final;
             }
@@ -166,10 +167,10 @@ impl Examiner {
         drafts
     }
 
-    /// Removes and returns the number of examined requests in each step before `before_ms`, by the
+    /// Removes and returns the number of examined requests in each step before `before`, by the
     /// start of the step.
-    pub(crate) fn take_requests(&mut self, before_ms: i64) -> BTreeMap<i64, f64> {
-        let later = self.tracks.requests.split_off(&before_ms);
+    pub(crate) fn take_requests(&mut self, before: Timestamp) -> BTreeMap<Timestamp, f64> {
+        let later = self.tracks.requests.split_off(&before);
         std::mem::replace(&mut self.tracks.requests, later)
     }
 
@@ -191,21 +192,20 @@ impl Examiner {
     async fn load(
         &mut self,
         aggregates: &dyn Aggregates,
-        start_ms: i64,
-        end_ms: i64,
+        start: Timestamp,
+        end: Timestamp,
     ) -> Result<(), SourceError> {
-        let steps = ((end_ms - start_ms) / STEP_MS) as usize;
-        let query =
-            Query { targets: Targets::All, start_ms, steps, step_ms: STEP_MS, range_ms: STEP_MS };
+        let steps = ((end - start) / STEP) as usize;
+        let query = Query { targets: Targets::All, start, steps, step: STEP, range: STEP };
         // The halved block size stays in effect if the read fails for taking too much memory.
         self.block_steps = self.block_steps.div_ceil(2);
         loop {
-            self.tracks.tidy(start_ms);
+            self.tracks.tidy(start);
             let kinds = self.tracks.kinds_of_slices();
             let mut rows = 0;
             let mut load = |row: Row<'_>| {
                 rows += 1;
-                self.tracks.load(start_ms, row);
+                self.tracks.load(start, row);
             };
             aggregates.read(query, &mut self.names, &mut load).await?;
             // A second region or environment brings wider slices, which the first rows have missed.
@@ -242,7 +242,7 @@ impl Examiner {
     async fn judge_changes(
         &mut self,
         around: Surroundings<'_>,
-        now_ms: i64,
+        now: Timestamp,
     ) -> Result<(), SourceError> {
         let is_worth = |candidate: &Candidate| candidate.change.is_worth_an_incident();
         let mut due = self.tracks.candidates(|candidate| {
@@ -260,19 +260,16 @@ impl Examiner {
             track.correct_start(at);
             let change = track.changes[at].change.clone();
             let graph = graphs.for_change(&self.tracks, &subject.slice, &change);
-            let found = self.tracing(graph, now_ms).symptoms(&subject, &change);
+            let found = self.tracing(graph, now).symptoms(&subject, &change);
             let mut is_symptom = !found.is_empty() && change.is_worth_an_incident();
             if is_symptom && !self.joins_an_incident(&found[0]) {
                 let Some(left) = pasts_left.checked_sub(1) else { continue };
                 pasts_left = left;
                 for (subject, change) in found[0].with_callee(graph) {
                     let past =
-                        Past::read(around.aggregates, &mut self.names, &subject, now_ms).await?;
-                    if is_habit(
-                        &change,
-                        &past,
-                        had_incident(around.records, &subject.target, now_ms),
-                    ) {
+                        Past::read(around.aggregates, &mut self.names, &subject, now).await?;
+                    if is_habit(&change, &past, had_incident(around.records, &subject.target, now))
+                    {
                         is_symptom = false;
                         break;
                     }
@@ -286,31 +283,31 @@ impl Examiner {
                 track.changes[at].dismissed_at = change.impact().weight();
             }
         }
-        self.trace_again(&mut graphs, now_ms);
+        self.trace_again(&mut graphs, now);
         Ok(())
     }
 
     /// Traces young symptoms to their roots again. The roots of a change become clearer in its
     /// first minutes, and stay fixed after that.
-    fn trace_again(&mut self, graphs: &mut Graphs, now_ms: i64) {
+    fn trace_again(&mut self, graphs: &mut Graphs, now: Timestamp) {
         let is_due = |symptom: &&Symptom| {
-            let [age_ms, traced_age_ms] =
-                [symptom.change.last_ms, symptom.traced_ms].map(|ms| ms - symptom.change.since_ms);
+            let [age, traced_age] =
+                [symptom.change.last_seen, symptom.traced_to].map(|end| end - symptom.change.since);
             !symptom.is_resumed
                 && !symptom.is_drift
-                && age_ms <= RECENT_MS
-                && age_ms as f64 >= GROWTH * traced_age_ms as f64
+                && age <= RECENT
+                && age.as_ms() as f64 >= GROWTH * traced_age.as_ms() as f64
         };
         let due = self.symptoms.iter().filter(is_due).take(TRACED_PER_STEP);
         let mut due: Vec<_> = due.cloned().collect();
         due.dedup_by(|a, b| a.is_of(&b.subject, &b.change));
-        for Symptom { subject, change, found_ms, .. } in due {
+        for Symptom { subject, change, found_at, .. } in due {
             let graph = graphs.for_change(&self.tracks, &subject.slice, &change);
-            let found = self.tracing(graph, found_ms).symptoms(&subject, &change);
+            let found = self.tracing(graph, found_at).symptoms(&subject, &change);
             if found.is_empty() {
                 for symptom in &mut self.symptoms {
                     if symptom.is_of(&subject, &change) {
-                        symptom.traced_ms = now_ms;
+                        symptom.traced_to = now;
                     }
                 }
             } else {
@@ -320,8 +317,8 @@ impl Examiner {
         }
     }
 
-    fn tracing<'a>(&'a self, graph: &'a Graph, found_ms: i64) -> Tracing<'a> {
-        Tracing { graph, others: &self.symptoms, slice_names: self.slice_names(), found_ms }
+    fn tracing<'a>(&'a self, graph: &'a Graph, found_at: Timestamp) -> Tracing<'a> {
+        Tracing { graph, others: &self.symptoms, slice_names: self.slice_names(), found_at }
     }
 
     fn slice_names(&self) -> SliceNames {
@@ -353,15 +350,15 @@ impl Examiner {
     async fn follow_drifts(
         &mut self,
         around: Surroundings<'_>,
-        now_ms: i64,
+        now: Timestamp,
     ) -> Result<(), SourceError> {
-        let hours = drift::read_hours(around.aggregates, &mut self.names, now_ms).await;
+        let hours = drift::read_hours(around.aggregates, &mut self.names, now).await;
         self.skips_drifts = matches!(hours, Err(SourceError::TooMuch(_)));
         let hours = unless_too_much(hours)?;
         let slice_names = self.slice_names();
         let drifts = self.symptoms.iter_mut().filter(|symptom| symptom.is_drift);
-        for Symptom { subject, change, found_ms, .. } in drifts {
-            if !change.is_open() || change.last_ms >= now_ms {
+        for Symptom { subject, change, found_at, .. } in drifts {
+            if !change.is_open() || change.last_seen >= now {
                 continue;
             }
             let same_hours = hours.get(subject).filter(|hours| hours.goes_on(change.kind));
@@ -374,28 +371,28 @@ impl Examiner {
                     continue;
                 }
             }
-            change.last_ms = now_ms;
-            if now_ms - *found_ms >= NORMAL_AFTER_MS {
+            change.last_seen = now;
+            if now - *found_at >= NORMAL_AFTER {
                 change.phase = Phase::Accepted;
             }
         }
         let services = hours.iter().filter(|(subject, _)| subject.target.is_service());
         let suspects = services.flat_map(|(subject, same_hours)| {
             let kinds = [ChangeKind::Failures, ChangeKind::Slow].into_iter();
-            kinds.filter_map(move |kind| Some((subject, same_hours.suspect(kind, now_ms)?)))
+            kinds.filter_map(move |kind| Some((subject, same_hours.suspect(kind, now)?)))
         });
         let mut suspects: Vec<_> = suspects
             .filter(|(subject, change)| {
                 let is_known = |other: &Symptom| {
-                    other.subject.target == subject.target && other.change.last_ms > change.since_ms
+                    other.subject.target == subject.target && other.change.last_seen > change.since
                 };
                 !self.tracks.has_changes(&subject.target) && !self.symptoms.iter().any(is_known)
             })
             .collect();
         suspects.sort_by(|a, b| b.1.impact().weight().total_cmp(&a.1.impact().weight()));
         for (subject, change) in suspects.into_iter().take(PASTS_PER_STEP) {
-            let past = Past::read(around.aggregates, &mut self.names, subject, now_ms).await?;
-            let had_incident = had_incident(around.records, &subject.target, now_ms);
+            let past = Past::read(around.aggregates, &mut self.names, subject, now).await?;
+            let had_incident = had_incident(around.records, &subject.target, now);
             let Some(change) = drift::with_start(change, &past, had_incident) else { continue };
             let calls_of = |service: &str| self.tracks.calls_of(service).cloned().collect();
             let (Subject { slice, target }, path) =
@@ -438,17 +435,17 @@ impl Examiner {
 
 /// A small cache of call graphs, by slice and period. Changes that begin together share a graph.
 #[derive(Default)]
-struct Graphs(BTreeMap<(Slice, i64, i64), Graph>);
+struct Graphs(BTreeMap<(Slice, Timestamp, Timestamp), Graph>);
 
 impl Graphs {
     const MAX: usize = 8;
 
     fn for_change(&mut self, tracks: &Tracks, slice: &Slice, change: &Change) -> &Graph {
-        let key = (slice.clone(), change.since_ms, change.last_ms);
+        let key = (slice.clone(), change.since, change.last_seen);
         if self.0.len() >= Self::MAX && !self.0.contains_key(&key) {
             self.0.pop_first();
         }
-        self.0.entry(key).or_insert_with(|| tracks.graph(slice, change.since_ms, change.last_ms))
+        self.0.entry(key).or_insert_with(|| tracks.graph(slice, change.since, change.last_seen))
     }
 }
 
@@ -456,17 +453,15 @@ impl Graphs {
 fn had_incident(
     records: &BTreeMap<String, Record>,
     target: &Target,
-    now_ms: i64,
-) -> impl Fn(i64, i64) -> bool + use<> {
+    now: Timestamp,
+) -> impl Fn(Timestamp, Timestamp) -> bool + use<> {
     let valid = records.values().filter(|record| !record.is_withdrawn());
     let own = valid
         .flat_map(|record| &record.symptoms)
         .filter(|symptom| symptom.subject.target == *target);
     // A replay has to find a drift again, although it has a record.
-    let own = own.filter(|symptom| !symptom.is_drift || symptom.change.last_ms < now_ms);
+    let own = own.filter(|symptom| !symptom.is_drift || symptom.change.last_seen < now);
     let periods: Vec<_> =
-        own.map(|symptom| (symptom.change.since_ms, symptom.change.last_ms)).collect();
-    move |start_ms, end_ms| {
-        periods.iter().any(|(since_ms, last_ms)| *since_ms < end_ms && start_ms < *last_ms)
-    }
+        own.map(|symptom| (symptom.change.since, symptom.change.last_seen)).collect();
+    move |start, end| periods.iter().any(|(since, last_seen)| *since < end && start < *last_seen)
 }

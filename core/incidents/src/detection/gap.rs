@@ -1,6 +1,7 @@
 //! A time in which some spans may be missing, so that fewer requests are no change.
 
 use serde::Serialize;
+use tributary_time::Timestamp;
 use ts_rs::TS;
 
 /// All times are in milliseconds.
@@ -9,15 +10,17 @@ use ts_rs::TS;
 pub struct Gap {
     /// The region of an edge that was lagging or silent. It is empty if any spans may be missing.
     pub region: String,
-    #[serde(rename = "since")]
-    pub since_ms: i64,
-    #[serde(rename = "until")]
-    pub until_ms: i64,
+    #[ts(as = "i64")]
+    #[cfg_attr(feature = "schema", schemars(with = "i64"))]
+    pub since: Timestamp,
+    #[ts(as = "i64")]
+    #[cfg_attr(feature = "schema", schemars(with = "i64"))]
+    pub until: Timestamp,
 }
 
 impl Gap {
-    pub fn overlaps(&self, start_ms: i64, end_ms: i64) -> bool {
-        self.since_ms < end_ms && start_ms < self.until_ms
+    pub fn overlaps(&self, start: Timestamp, end: Timestamp) -> bool {
+        self.since < end && start < self.until
     }
 
     pub(crate) fn affects(&self, region: &str) -> bool {

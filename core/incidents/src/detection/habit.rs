@@ -3,62 +3,62 @@
 
 use std::collections::BTreeSet;
 
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 
-use super::past::{PAST_STEP_MS, Past};
+use super::past::{PAST_STEP, Past};
 use crate::change::{Change, ChangeKind};
-use crate::timeline::HOUR_MS;
+use crate::timeline::every;
 use crate::totals::{Compared, LEAST_FACTOR, LEAST_SCORE};
 
 /// The number of earlier days that make a habit. With fewer, an incident would hide the next one.
 const DAYS_OF_A_HABIT: usize = 3;
 /// How much earlier or later than today a job may have begun.
-const SAME_TIME_MS: i64 = HOUR_MS;
+const SAME_TIME: Millis = Millis::HOUR;
 /// The length of the time before an earlier change against which that change is measured.
-const BEFORE_MS: i64 = HOUR_MS / 2;
+const BEFORE: Millis = Millis::from_mins(30);
 /// The failures or requests that an earlier change needs, so that it was no chance.
 const LEAST_EVENTS: f64 = 5.0;
 /// While a change is shorter than this, earlier incidents count as a habit too. Otherwise the cold
 /// starts of a service would stay incidents for ever, only because the first ones were.
-const BRIEF_MS: i64 = 5 * 60_000;
+const BRIEF: Millis = Millis::from_mins(5);
 /// The time before a fall in traffic that is searched for equally low traffic. If there was some,
 /// the fall is only the end of a burst.
-const BURST_MS: i64 = 3 * HOUR_MS;
+const BURST: Millis = Millis::from_hours(3);
 
 /// Whether a change is a habit of its subject, judged by the subject's past. `had_incident` tells
 /// whether the subject was part of an incident between two times.
 pub(super) fn is_habit(
     change: &Change,
     past: &Past,
-    had_incident: impl Fn(i64, i64) -> bool,
+    had_incident: impl Fn(Timestamp, Timestamp) -> bool,
 ) -> bool {
-    let since_ms = change.since_ms;
-    let duration_ms = change.last_ms - since_ms;
+    let since = change.since;
+    let duration = change.last_seen - since;
     // An earlier change began somewhere within a step. Only a fall of traffic has to fill its steps.
     let steps =
-        (duration_ms + PAST_STEP_MS - 1) / PAST_STEP_MS + i64::from(!change.is_of_traffic());
-    let length_ms = steps * PAST_STEP_MS;
+        (duration + PAST_STEP - Millis::ONE) / PAST_STEP + i64::from(!change.is_of_traffic());
+    let length = steps * PAST_STEP;
     let least_size = size(change.kind, change.totals) / 2.0;
-    let began_at = |start_ms: &i64| {
-        let now = past.totals(*start_ms, start_ms + length_ms);
-        let usual = past.totals(start_ms - BEFORE_MS, *start_ms);
+    let began_at = |start: &Timestamp| {
+        let now = past.totals(*start, *start + length);
+        let usual = past.totals(*start - BEFORE, *start);
         // A callee's own change may still be too small to have a size. A calm past is no match.
         let earlier_size = size(change.kind, Compared { now, usual });
         earlier_size > 0.0 && earlier_size >= least_size
     };
-    let starts = |from_ms: i64, to_ms: i64| (from_ms..=to_ms).step_by(PAST_STEP_MS as usize);
+    let starts = |first: Timestamp, last: Timestamp| every(PAST_STEP, first..last + Millis::ONE);
     let came_on = |days_ago: &i64| {
-        let then_ms = since_ms - days_ago * DAY_MS;
-        starts(then_ms - SAME_TIME_MS, then_ms + SAME_TIME_MS).any(|start_ms| began_at(&start_ms))
+        let then = since - *days_ago * Millis::DAY;
+        starts(then - SAME_TIME, then + SAME_TIME).any(|start| began_at(&start))
     };
     let has_data = |days_ago: &i64| {
-        let then_ms = since_ms - days_ago * DAY_MS;
-        past.totals(then_ms - SAME_TIME_MS, then_ms + SAME_TIME_MS).requests > 0.0
+        let then = since - *days_ago * Millis::DAY;
+        past.totals(then - SAME_TIME, then + SAME_TIME).requests > 0.0
     };
     let known_days = (1..=7).filter(has_data).count();
     let was_no_incident = |days_ago: &i64| {
-        let then_ms = since_ms - days_ago * DAY_MS;
-        !had_incident(then_ms - SAME_TIME_MS, then_ms + SAME_TIME_MS)
+        let then = since - *days_ago * Millis::DAY;
+        !had_incident(then - SAME_TIME, then + SAME_TIME)
     };
     // Traffic has more habits than failures and latency have.
     let one_day_suffices =
@@ -68,11 +68,10 @@ pub(super) fn is_habit(
         || days.ends_with(&[7, 14])
         || (one_day_suffices && days.iter().any(was_no_incident));
 
-    let earlier = starts(since_ms - 7 * DAY_MS, since_ms - length_ms).filter(began_at);
-    let earlier = earlier.filter(|start_ms| {
-        duration_ms < BRIEF_MS || !had_incident(*start_ms, start_ms + length_ms)
-    });
-    is_scheduled || is_frequent(earlier, length_ms) || ends_a_burst(change, past)
+    let earlier = starts(since - 7 * Millis::DAY, since - length).filter(began_at);
+    let earlier =
+        earlier.filter(|start| duration < BRIEF || !had_incident(*start, *start + length));
+    is_scheduled || is_frequent(earlier, length) || ends_a_burst(change, past)
 }
 
 /// The size of a change, in a measure that is comparable between times with different traffic. It
@@ -96,35 +95,35 @@ fn size(kind: ChangeKind, totals @ Compared { now, usual }: Compared) -> f64 {
 
 /// Whether changes began on enough days, and at as many times of the day. A nightly job does not
 /// make the changes of an afternoon usual.
-fn is_frequent(starts_ms: impl Iterator<Item = i64>, length_ms: i64) -> bool {
+fn is_frequent(starts: impl Iterator<Item = Timestamp>, length: Millis) -> bool {
     let mut days = BTreeSet::new();
-    let mut times_ms = Vec::new();
-    let mut previous_ms = i64::MIN;
-    for start_ms in starts_ms {
+    let mut times = Vec::new();
+    let mut previous = Timestamp::MIN;
+    for start in starts {
         // A change shows at several starts that follow each other.
-        if start_ms > previous_ms.saturating_add(length_ms + BEFORE_MS) {
-            days.insert(start_ms.div_euclid(DAY_MS));
-            let distance_ms = |other_ms: &i64| {
-                let later_ms = (start_ms - other_ms).rem_euclid(DAY_MS);
-                later_ms.min(DAY_MS - later_ms)
+        if start > previous.saturating_add(length + BEFORE) {
+            days.insert(start.floor(Millis::DAY));
+            let distance = |other: &Timestamp| {
+                let later = (start - *other) % Millis::DAY;
+                later.min(Millis::DAY - later)
             };
-            if times_ms.iter().all(|other_ms| distance_ms(other_ms) > SAME_TIME_MS) {
-                times_ms.push(start_ms);
+            if times.iter().all(|other| distance(other) > SAME_TIME) {
+                times.push(start);
             }
         }
-        previous_ms = start_ms;
+        previous = start;
     }
-    days.len() >= DAYS_OF_A_HABIT && times_ms.len() >= DAYS_OF_A_HABIT
+    days.len() >= DAYS_OF_A_HABIT && times.len() >= DAYS_OF_A_HABIT
 }
 
 fn ends_a_burst(change: &Change, past: &Past) -> bool {
-    let was_as_low = |start_ms: i64| {
-        let before = past.totals(start_ms - PAST_STEP_MS, start_ms);
-        let then = past.totals(start_ms, start_ms + BEFORE_MS);
+    let was_as_low = |start: Timestamp| {
+        let before = past.totals(start - PAST_STEP, start);
+        let then = past.totals(start, start + BEFORE);
         before.requests > 0.0 && then.per_second() < LEAST_FACTOR * change.totals.now.per_second()
     };
-    let starts_ms = change.since_ms - BURST_MS..change.since_ms - BEFORE_MS;
-    change.kind == ChangeKind::Traffic && starts_ms.step_by(PAST_STEP_MS as usize).any(was_as_low)
+    let starts = change.since - BURST..change.since - BEFORE;
+    change.kind == ChangeKind::Traffic && every(PAST_STEP, starts).any(was_as_low)
 }
 
 #[cfg(test)]
@@ -132,22 +131,23 @@ mod tests {
     use super::*;
     use crate::totals::Totals;
 
-    const NOW_MS: i64 = 8 * DAY_MS;
-    const STEPS_PER_DAY: i64 = DAY_MS / PAST_STEP_MS;
+    const DAYS: i64 = 8;
+    const STEPS_PER_DAY: i64 = Millis::DAY.as_ms() / PAST_STEP.as_ms();
 
     fn step(failures: f64) -> Totals {
         let totals =
             Totals::uniform(1000.0 - failures, 5.0, false) + Totals::uniform(failures, 5.0, true);
-        totals.lasting(PAST_STEP_MS)
+        totals.lasting(PAST_STEP)
     }
 
     /// Whether so many failures at midnight are a habit, after others at each earlier midnight.
     fn are_habit(failures: f64, earlier: f64) -> bool {
-        let steps = 0..NOW_MS / PAST_STEP_MS;
+        let now = Timestamp::EPOCH + Millis::from_days(DAYS);
+        let steps = 0..DAYS * STEPS_PER_DAY;
         let steps = steps.map(|at| step(if at % STEPS_PER_DAY == 0 { earlier } else { 0.0 }));
         let totals = Compared { now: step(failures), usual: step(0.0) };
-        let change = Change::new(ChangeKind::Failures, NOW_MS, NOW_MS + PAST_STEP_MS, totals);
-        is_habit(&change, &Past::from_steps(0, steps), |_, _| false)
+        let change = Change::new(ChangeKind::Failures, now, now + PAST_STEP, totals);
+        is_habit(&change, &Past::from_steps(Timestamp::EPOCH, steps), |_, _| false)
     }
 
     #[test]

@@ -16,6 +16,6 @@ mod past;
 mod track;
 mod tracks;
 
-pub(crate) use self::examiner::{Examiner, Surroundings, WARM_UP_MS};
+pub(crate) use self::examiner::{Examiner, Surroundings, WARM_UP};
 pub use self::gap::Gap;
-pub(crate) use self::tracks::MAX_DELAY_MS;
+pub(crate) use self::tracks::MAX_DELAY;

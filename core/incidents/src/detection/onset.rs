@@ -1,7 +1,9 @@
 //! Change-point detection: finds the step at which a change has most likely begun, and tests the
 //! change from there. No IO.
 
-use crate::change::{Change, ChangeKind, STEP_MS};
+use tributary_time::{Millis, Timestamp};
+
+use crate::change::{Change, ChangeKind, STEP};
 use crate::statistics::Share;
 use crate::totals::{Compared, LEAST_ADDED_MS, LEAST_FACTOR, LEAST_SCORE, Totals};
 
@@ -12,24 +14,29 @@ const LEAST_USUAL_SPANS: f64 = 10.0;
 const LEAST_SLOW_STEPS: usize = 3;
 /// The error rate from which on the failures of a single step suffice for a change.
 const OUTAGE_SHARE: f64 = 0.9;
-const STEPS_PER_MINUTE: usize = (60_000 / STEP_MS) as usize;
+const STEPS_PER_MINUTE: usize = (Millis::MINUTE.as_ms() / STEP.as_ms()) as usize;
 
 /// A step with requests.
 pub(super) struct Step {
-    pub(super) start_ms: i64,
+    pub(super) start: Timestamp,
     pub(super) totals: Totals,
     /// Whether the step counts toward the usual totals of a change that begins after it.
     pub(super) is_usual: bool,
 }
 
-/// Finds a rise in failures or latency that goes on until `end_ms`. `usual` has the totals of the
+/// Finds a rise in failures or latency that goes on until `end`. `usual` has the totals of the
 /// time before the steps.
-pub(super) fn find(kind: ChangeKind, usual: Totals, steps: &[Step], end_ms: i64) -> Option<Change> {
+pub(super) fn find(
+    kind: ChangeKind,
+    usual: Totals,
+    steps: &[Step],
+    end: Timestamp,
+) -> Option<Change> {
     let likeliest = |likelihood: fn(Compared) -> f64| {
         let (first, mut totals) = likeliest_start(usual, steps, likelihood)?;
-        let since_ms = steps[first].start_ms;
-        totals.now = totals.now.lasting(end_ms - since_ms);
-        Some((Change::new(kind, since_ms, end_ms, totals), &steps[first..]))
+        let since = steps[first].start;
+        totals.now = totals.now.lasting(end - since);
+        Some((Change::new(kind, since, end, totals), &steps[first..]))
     };
     if kind == ChangeKind::Failures {
         let (change, steps) = likeliest(failures_likelihood)?;
@@ -50,7 +57,7 @@ pub(super) fn find_drop(
     earlier: Totals,
     steps: &[Totals],
     steady: usize,
-    end_ms: i64,
+    end: Timestamp,
 ) -> Option<Change> {
     if steps.len() < 2 * steady {
         return None;
@@ -77,9 +84,9 @@ pub(super) fn find_drop(
         && 4 * low(after) >= 3 * after.len()
         && 4 * low(just_before) <= steady;
     let is_quieter = Compared { usual: earlier + sum(before), ..sudden }.is_quieter();
-    let since_ms = end_ms - after.len() as i64 * STEP_MS;
+    let since = end - after.len() as i64 * STEP;
     (is_steady && is_quieter && sudden.is_quieter())
-        .then(|| Change::new(ChangeKind::Traffic, since_ms, end_ms, sudden))
+        .then(|| Change::new(ChangeKind::Traffic, since, end, sudden))
 }
 
 /// Whether there are more failures without the worst step too. One restart fails the requests that
@@ -103,7 +110,7 @@ fn likeliest_start(
     let mut best_likelihood = 0.0;
     for (first, step) in steps.iter().enumerate() {
         let is_known = totals.usual.seen >= LEAST_USUAL_SPANS
-            && totals.usual.duration_ms >= 2.0 * STEP_MS as f64;
+            && totals.usual.duration_ms >= 2.0 * STEP.as_ms() as f64;
         let likelihood = if is_known { likelihood(totals) } else { 0.0 };
         if likelihood > best_likelihood {
             best = Some((first, totals));

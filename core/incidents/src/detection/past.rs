@@ -1,37 +1,35 @@
 //! The last two weeks of one subject, in steps of five minutes.
 
 use tributary_query::source::SourceError;
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 
 use crate::aggregates::{Aggregates, Names, Query, Row, Targets};
 use crate::subject::Subject;
-use crate::timeline::HOUR_MS;
 use crate::totals::Totals;
 
 /// The length of one step of a subject's past. The shards have summaries of this length.
-pub(super) const PAST_STEP_MS: i64 = 5 * 60_000;
-const PAST_MS: i64 = 14 * DAY_MS + 2 * HOUR_MS;
+pub(super) const PAST_STEP: Millis = Millis::from_mins(5);
+const PAST: Millis = Millis::from_hours(14 * 24 + 2);
 
 pub(super) struct Past {
-    start_ms: i64,
+    start: Timestamp,
     /// The prefix sums of the steps: entry `n` has the totals of the first `n` steps.
     sums: Vec<Totals>,
 }
 
 impl Past {
-    /// Reads a subject's two weeks up to `end_ms`. The result has no requests if the subject is too
+    /// Reads a subject's two weeks up to `end`. The result has no requests if the subject is too
     /// large to be read.
     pub(super) async fn read(
         aggregates: &dyn Aggregates,
         names: &mut Names,
         subject: &Subject,
-        end_ms: i64,
+        end: Timestamp,
     ) -> Result<Self, SourceError> {
-        let start_ms = end_ms.div_euclid(PAST_STEP_MS) * PAST_STEP_MS - PAST_MS;
-        let steps = (PAST_MS / PAST_STEP_MS) as usize;
+        let start = end.floor(PAST_STEP) - PAST;
+        let steps = (PAST / PAST_STEP) as usize;
         let targets = Targets::One(&subject.target);
-        let query =
-            Query { targets, start_ms, steps, step_ms: PAST_STEP_MS, range_ms: PAST_STEP_MS };
+        let query = Query { targets, start, steps, step: PAST_STEP, range: PAST_STEP };
         let mut by_step = vec![Totals::default(); steps];
         let mut add = |row: Row<'_>| {
             if subject.slice.contains(row.slice) {
@@ -41,25 +39,25 @@ impl Past {
             }
         };
         unless_too_much(aggregates.read(query, names, &mut add).await)?;
-        Ok(Past::from_steps(start_ms, by_step))
+        Ok(Past::from_steps(start, by_step))
     }
 
-    pub(super) fn from_steps(start_ms: i64, steps: impl IntoIterator<Item = Totals>) -> Self {
+    pub(super) fn from_steps(start: Timestamp, steps: impl IntoIterator<Item = Totals>) -> Self {
         let mut sum = Totals::default();
         let mut sums = vec![sum];
         for totals in steps {
             sum += totals;
             sums.push(sum);
         }
-        Past { start_ms, sums }
+        Past { start, sums }
     }
 
     /// The totals of the steps that begin in a time range, whose ends are rounded down.
-    pub(super) fn totals(&self, start_ms: i64, end_ms: i64) -> Totals {
+    pub(super) fn totals(&self, start: Timestamp, end: Timestamp) -> Totals {
         let last = self.sums.len() as i64 - 1;
-        let [start, end] = [start_ms, end_ms]
-            .map(|time_ms| (time_ms - self.start_ms).div_euclid(PAST_STEP_MS).clamp(0, last));
-        (self.sums[end as usize] - self.sums[start as usize]).lasting((end - start) * PAST_STEP_MS)
+        // The division rounds a time before the start up, to the same first step.
+        let [from, to] = [start, end].map(|time| ((time - self.start) / PAST_STEP).clamp(0, last));
+        (self.sums[to as usize] - self.sums[from as usize]).lasting((to - from) * PAST_STEP)
     }
 }
 

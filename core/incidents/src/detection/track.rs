@@ -2,22 +2,21 @@
 
 use std::collections::VecDeque;
 
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 
-use super::WARM_UP_MS;
+use super::WARM_UP;
 use super::onset::{self, Step};
-use crate::change::{Change, ChangeKind, Phase, STEP_MS};
-use crate::timeline::HOUR_MS;
+use crate::change::{Change, ChangeKind, Phase, STEP};
 use crate::totals::{Compared, LEAST_ADDED_MS, MISSED_REQUESTS, Totals};
 
 /// A change that is part of an incident counts as normal after this time.
-pub(super) const NORMAL_AFTER_MS: i64 = DAY_MS;
+pub(super) const NORMAL_AFTER: Millis = Millis::DAY;
 /// A change that is not part of an incident counts as normal after this time.
-const IGNORED_NORMAL_AFTER_MS: i64 = HOUR_MS;
+const IGNORED_NORMAL_AFTER: Millis = Millis::HOUR;
 /// The number of steps with requests that a track keeps individually. Changes are searched within
 /// them.
 const RECENT_STEPS: usize = 32;
-pub(super) const RECENT_MS: i64 = RECENT_STEPS as i64 * STEP_MS;
+pub(super) const RECENT: Millis = STEP.saturating_mul(RECENT_STEPS as i64);
 /// The time constant with which earlier steps fade from the usual totals.
 const MEMORY_MS: f64 = 30.0 * 60_000.0;
 /// The usual totals fade only while they have more than this many spans.
@@ -27,7 +26,7 @@ const KEPT_SPANS: f64 = 100.0;
 /// new examiner would read, so that a replay agrees.
 const KEPT_FAILURES: f64 = 20.0;
 /// The time for which a service must have had requests before it can stop, or lose them.
-const STEADY_MS: i64 = 5 * 60_000;
+const STEADY: Millis = Millis::from_mins(5);
 /// A service has stopped only after so many times its longest recent pause.
 const PAUSES_UNTIL_STOPPED: f64 = 3.0;
 /// The factor by which a service's longest recent pause fades with each step that has requests.
@@ -42,10 +41,10 @@ pub(super) struct Track {
     earlier: [Totals; 3],
     pub(super) changes: Vec<Candidate>,
     /// The start of the first step with requests, and the end of the last one.
-    pub(super) first_ms: i64,
-    pub(super) last_ms: i64,
+    pub(super) first_seen: Timestamp,
+    pub(super) last_seen: Timestamp,
     /// The time since which no spans have been missing and the traffic has had no change.
-    steady_ms: i64,
+    steady_since: Timestamp,
     longest_pause_ms: f64,
 }
 
@@ -60,7 +59,7 @@ pub(super) struct Candidate {
 /// The totals of one step, stored as `f32` to halve their size, since there are a million cells.
 #[derive(Clone, Copy)]
 pub(super) struct Cell {
-    pub(super) start_ms: i64,
+    pub(super) start: Timestamp,
     fields: [f32; Totals::FIELDS],
     /// A bit for each aspect that has changed in this step.
     changed: u8,
@@ -78,7 +77,7 @@ impl Track {
     /// Continues a change that an earlier examiner has found. Its steps are not counted again.
     pub(super) fn resume(&mut self, change: Change) {
         let is_known = |known: &Candidate| {
-            known.change.kind == change.kind && known.change.since_ms == change.since_ms
+            known.change.kind == change.kind && known.change.since == change.since
         };
         if change.phase != Phase::Accepted && !self.changes.iter().any(is_known) {
             self.earlier[Aspect::for_kind(change.kind) as usize] = change.totals.usual;
@@ -90,52 +89,48 @@ impl Track {
     /// traffic, and only while `is_complete`.
     pub(super) fn add_step(
         &mut self,
-        start_ms: i64,
+        start: Timestamp,
         totals: Totals,
         is_complete: bool,
         is_service: bool,
     ) {
-        let end_ms = start_ms + STEP_MS;
-        self.changes.retain(|known| known.change.is_open() || known.change.last_ms > start_ms);
+        let end = start + STEP;
+        self.changes.retain(|known| known.change.is_open() || known.change.last_seen > start);
         let has_traffic_change = self.has_change(Aspect::Traffic);
         if has_traffic_change || !is_complete {
-            self.steady_ms = end_ms;
+            self.steady_since = end;
         }
         if totals.requests > 0.0 {
-            self.push(start_ms, totals, is_complete);
+            self.push(start, totals, is_complete);
         }
         for at in 0..self.changes.len() {
-            self.follow(at, totals.lasting(STEP_MS), end_ms, is_complete);
+            self.follow(at, totals.lasting(STEP), end, is_complete);
         }
         if totals.requests > 0.0 {
             for aspect in [Aspect::Failures, Aspect::Latency] {
                 if !self.has_change(aspect) && self.is_suspicious(aspect, totals) {
-                    self.open(self.find_onset(aspect, end_ms));
+                    self.open(self.find_onset(aspect, end));
                 }
             }
         }
         let has_stopped = self.changes.iter().any(|known| known.change.kind == ChangeKind::Stopped);
         if is_service && is_complete && !has_stopped {
             if totals.requests == 0.0 {
-                self.open(self.find_stop(end_ms));
+                self.open(self.find_stop(end));
             } else if !has_traffic_change {
-                self.open(self.find_drop(totals, end_ms));
+                self.open(self.find_drop(totals, end));
             }
         }
     }
 
     /// Compares a period with the time before it.
-    pub(super) fn compare(&self, since_ms: i64, end_ms: i64) -> Compared {
-        let first = self.recent.partition_point(|cell| cell.start_ms < since_ms);
-        let mut now: Totals = self
-            .recent
-            .range(first..)
-            .filter(|cell| cell.start_ms < end_ms)
-            .map(Cell::totals)
-            .sum();
+    pub(super) fn compare(&self, since: Timestamp, end: Timestamp) -> Compared {
+        let first = self.recent.partition_point(|cell| cell.start < since);
+        let mut now: Totals =
+            self.recent.range(first..).filter(|cell| cell.start < end).map(Cell::totals).sum();
         if first == 0 && self.recent.len() == RECENT_STEPS && now.requests > 0.0 {
-            now =
-                now.scaled((end_ms - since_ms) as f64 / (end_ms - self.recent[0].start_ms) as f64);
+            let covered = end - self.recent[0].start;
+            now = now.scaled((end - since).as_ms() as f64 / covered.as_ms() as f64);
         }
         let [failures, latency, traffic] = Aspect::ALL.map(|aspect| self.usual(aspect, first));
         let mut usual = latency;
@@ -144,7 +139,7 @@ impl Track {
         if traffic.per_second() > 0.0 {
             usual.duration_ms = 1000.0 * usual.requests / traffic.per_second();
         }
-        Compared { now: now.lasting(end_ms - since_ms), usual }
+        Compared { now: now.lasting(end - since), usual }
     }
 
     /// Moves the start of a change to where a much larger one has followed it.
@@ -154,12 +149,12 @@ impl Track {
             return;
         }
         let Compared { now: whole, usual } = change.totals;
-        let is_inside = |cell: &&Cell| (change.since_ms..change.last_ms).contains(&cell.start_ms);
+        let is_inside = |cell: &&Cell| (change.since..change.last_seen).contains(&cell.start);
         let steps: Vec<_> =
             self.recent.iter().filter(is_inside).map(|cell| cell.step(false)).collect();
-        let Some(later) = onset::find(change.kind, usual, &steps, change.last_ms) else { return };
+        let Some(later) = onset::find(change.kind, usual, &steps, change.last_seen) else { return };
         let before = whole - later.totals.now;
-        if later.since_ms > change.since_ms
+        if later.since > change.since
             && later.figure(later.totals.now) >= ESCALATION * later.figure(before)
         {
             self.changes[at].change = later;
@@ -168,7 +163,7 @@ impl Track {
 
     /// The usual number of requests in a step. It is 0 in the track's first minutes.
     pub(super) fn usual_per_step(&self) -> f64 {
-        self.earlier[Aspect::Traffic as usize].per_second() * (STEP_MS / 1000) as f64
+        self.earlier[Aspect::Traffic as usize].per_second() * STEP.as_secs_f64()
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
@@ -176,22 +171,22 @@ impl Track {
             + self.changes.capacity() * size_of::<Candidate>()
     }
 
-    fn push(&mut self, start_ms: i64, totals: Totals, is_complete: bool) {
+    fn push(&mut self, start: Timestamp, totals: Totals, is_complete: bool) {
         if self.recent.is_empty() {
-            self.first_ms = start_ms;
-            self.last_ms = start_ms;
+            self.first_seen = start;
+            self.last_seen = start;
         }
-        let pause_ms = (start_ms - self.last_ms.max(self.steady_ms)).max(0);
-        self.longest_pause_ms = (PAUSE_FADING * self.longest_pause_ms).max(pause_ms as f64);
-        self.last_ms = start_ms + STEP_MS;
+        let pause = (start - self.last_seen.max(self.steady_since)).max(Millis::ZERO);
+        self.longest_pause_ms = (PAUSE_FADING * self.longest_pause_ms).max(pause.as_ms() as f64);
+        self.last_seen = start + STEP;
         if self.recent.len() == RECENT_STEPS
             && let Some(oldest) = self.recent.pop_front()
         {
             self.remember(oldest);
         }
-        let mut cell = Cell::new(start_ms, totals.lasting(pause_ms + STEP_MS));
+        let mut cell = Cell::new(start, totals.lasting(pause + STEP));
         for known in &self.changes {
-            if known.change.since_ms <= start_ms {
+            if known.change.since <= start {
                 cell.mark(Aspect::for_kind(known.change.kind), true);
             }
         }
@@ -208,41 +203,41 @@ impl Track {
             let earlier = &mut self.earlier[aspect as usize];
             let lacks_failures = aspect == Aspect::Failures
                 && earlier.seen_failures < KEPT_FAILURES
-                && earlier.duration_ms < WARM_UP_MS as f64;
+                && earlier.duration_ms < WARM_UP.as_ms() as f64;
             let fades = earlier.seen > KEPT_SPANS && !lacks_failures;
             *earlier = earlier.scaled(if fades { fading } else { 1.0 }) + totals;
         }
     }
 
-    fn follow(&mut self, at: usize, step: Totals, end_ms: i64, is_complete: bool) {
+    fn follow(&mut self, at: usize, step: Totals, end: Timestamp, is_complete: bool) {
         let Candidate { change, is_symptom, .. } = &mut self.changes[at];
-        if !change.is_open() || end_ms <= change.last_ms {
+        if !change.is_open() || end <= change.last_seen {
             return;
         }
-        let lifetime_ms = if *is_symptom { NORMAL_AFTER_MS } else { IGNORED_NORMAL_AFTER_MS };
+        let lifetime = if *is_symptom { NORMAL_AFTER } else { IGNORED_NORMAL_AFTER };
         // Incomplete data can show that the traffic is back, but not that it is missing.
         let seems_missing =
             step.requests == 0.0 || (change.is_of_traffic() && change.shows_in(step));
-        if end_ms - change.last_ms >= lifetime_ms {
+        if end - change.last_seen >= lifetime {
             change.phase = Phase::Ended;
         } else if is_complete || !seems_missing {
-            change.follow(step, end_ms);
+            change.follow(step, end);
         }
         let aspect = Aspect::for_kind(change.kind);
-        let usual_from_ms = if change.phase == Phase::Ended {
-            change.last_ms
-        } else if change.last_ms - change.since_ms >= lifetime_ms {
+        let usual_from = if change.phase == Phase::Ended {
+            change.last_seen
+        } else if change.last_seen - change.since >= lifetime {
             change.phase = Phase::Accepted;
             self.earlier[aspect as usize] = Totals::default();
             for cell in &mut self.recent {
                 cell.mark(aspect, true);
             }
-            change.since_ms
+            change.since
         } else {
             return;
         };
         for cell in &mut self.recent {
-            if cell.start_ms >= usual_from_ms {
+            if cell.start >= usual_from {
                 cell.mark(aspect, false);
             }
         }
@@ -251,7 +246,7 @@ impl Track {
     fn open(&mut self, change: Option<Change>) {
         let Some(change) = change else { return };
         for cell in &mut self.recent {
-            if cell.start_ms >= change.since_ms {
+            if cell.start >= change.since {
                 cell.mark(Aspect::for_kind(change.kind), true);
             }
         }
@@ -281,56 +276,57 @@ impl Track {
         }
     }
 
-    fn find_onset(&self, aspect: Aspect, end_ms: i64) -> Option<Change> {
+    fn find_onset(&self, aspect: Aspect, end: Timestamp) -> Option<Change> {
         let first = self.recent.iter().rposition(|cell| cell.has_changed(aspect));
         let first = first.map_or(0, |last_changed| last_changed + 1);
         let steps: Vec<_> =
             self.recent.range(first..).map(|cell| cell.step(cell.is_usual(aspect))).collect();
         let kind = if aspect == Aspect::Failures { ChangeKind::Failures } else { ChangeKind::Slow };
-        onset::find(kind, self.usual(aspect, first), &steps, end_ms)
+        onset::find(kind, self.usual(aspect, first), &steps, end)
     }
 
-    fn find_stop(&self, end_ms: i64) -> Option<Change> {
+    fn find_stop(&self, end: Timestamp) -> Option<Change> {
         // While the traffic is only lower, the time without requests counts all the same.
         let has_dropped = self.has_change(Aspect::Traffic);
-        let since_ms = if has_dropped { self.last_ms } else { self.last_ms.max(self.steady_ms) };
-        let silent_ms = end_ms - since_ms;
-        if silent_ms < 2 * STEP_MS
-            || (silent_ms as f64) < PAUSES_UNTIL_STOPPED * self.longest_pause_ms
+        let since =
+            if has_dropped { self.last_seen } else { self.last_seen.max(self.steady_since) };
+        let silence = end - since;
+        if silence < 2 * STEP
+            || (silence.as_ms() as f64) < PAUSES_UNTIL_STOPPED * self.longest_pause_ms
         {
             return None;
         }
         let usual = self.usual(Aspect::Traffic, self.recent.len());
-        let latest = self.recent.iter().rev().take((STEADY_MS / STEP_MS) as usize);
+        let latest = self.recent.iter().rev().take((STEADY / STEP) as usize);
         let latest: Totals = latest.map(Cell::totals).sum();
         let per_second = usual.per_second().min(latest.per_second());
-        let missed = usual.seen_share() * per_second * silent_ms as f64 / 1000.0;
-        let now = Totals::default().lasting(silent_ms);
-        (missed >= MISSED_REQUESTS && usual.duration_ms >= STEADY_MS as f64)
-            .then(|| Change::new(ChangeKind::Stopped, since_ms, end_ms, Compared { now, usual }))
+        let missed = usual.seen_share() * per_second * silence.as_ms() as f64 / 1000.0;
+        let now = Totals::default().lasting(silence);
+        (missed >= MISSED_REQUESTS && usual.duration_ms >= STEADY.as_ms() as f64)
+            .then(|| Change::new(ChangeKind::Stopped, since, end, Compared { now, usual }))
     }
 
-    fn find_drop(&self, latest: Totals, end_ms: i64) -> Option<Change> {
+    fn find_drop(&self, latest: Totals, end: Timestamp) -> Option<Change> {
         let usual_per_step = self.usual_per_step();
         if usual_per_step > 0.0 && latest.requests > usual_per_step / 2.0 {
             return None;
         }
         // A service begins somewhere within its first step.
-        let start_ms = (end_ms - RECENT_MS).max(self.steady_ms).max(self.first_ms + STEP_MS);
-        let count = ((end_ms - start_ms) / STEP_MS) as usize;
-        let mut steps = vec![Totals::default().lasting(STEP_MS); count];
-        let first = self.recent.partition_point(|cell| cell.start_ms < start_ms);
+        let start = (end - RECENT).max(self.steady_since).max(self.first_seen + STEP);
+        let count = ((end - start) / STEP) as usize;
+        let mut steps = vec![Totals::default().lasting(STEP); count];
+        let first = self.recent.partition_point(|cell| cell.start < start);
         for cell in self.recent.range(first..) {
-            steps[((cell.start_ms - start_ms) / STEP_MS) as usize] = cell.totals().lasting(STEP_MS);
+            steps[((cell.start - start) / STEP) as usize] = cell.totals().lasting(STEP);
         }
-        let steady_steps = (STEADY_MS / STEP_MS) as usize;
-        onset::find_drop(self.usual(Aspect::Traffic, first), &steps, steady_steps, end_ms)
+        let steady_steps = (STEADY / STEP) as usize;
+        onset::find_drop(self.usual(Aspect::Traffic, first), &steps, steady_steps, end)
     }
 }
 
 impl Cell {
-    pub(super) fn new(start_ms: i64, totals: Totals) -> Self {
-        Cell { start_ms, fields: totals.to_array().map(|field| field as f32), changed: 0 }
+    pub(super) fn new(start: Timestamp, totals: Totals) -> Self {
+        Cell { start, fields: totals.to_array().map(|field| field as f32), changed: 0 }
     }
 
     pub(super) fn totals(&self) -> Totals {
@@ -338,7 +334,7 @@ impl Cell {
     }
 
     fn step(&self, is_usual: bool) -> Step {
-        Step { start_ms: self.start_ms, totals: self.totals(), is_usual }
+        Step { start: self.start, totals: self.totals(), is_usual }
     }
 
     fn has_changed(&self, aspect: Aspect) -> bool {

@@ -6,6 +6,14 @@ type Counts = [u32; 3];
 
 const USUAL: Counts = [500, 1, 100];
 
+fn step_start(step: i64) -> Timestamp {
+    Timestamp::EPOCH + step * STEP
+}
+
+fn minute(time: Timestamp) -> i64 {
+    (time - Timestamp::EPOCH) / Millis::MINUTE
+}
+
 /// The kind of each change of an hour that is worth an incident, with its first minute and its end.
 fn changes(counts: impl Fn(i64) -> Counts) -> Vec<(ChangeKind, i64, Option<i64>)> {
     let mut track = Track::default();
@@ -16,7 +24,7 @@ fn changes(counts: impl Fn(i64) -> Counts) -> Vec<(ChangeKind, i64, Option<i64>)
         let totals =
             parts.map(|(share, ms)| Totals::uniform(share * requests, ms * percent, false)).sum();
         track.add_step(
-            step * STEP_MS,
+            step_start(step),
             Totals { failures, seen_failures: failures, ..totals },
             true,
             true,
@@ -24,8 +32,8 @@ fn changes(counts: impl Fn(i64) -> Counts) -> Vec<(ChangeKind, i64, Option<i64>)
         for Candidate { change, .. } in
             track.changes.iter().filter(|known| known.change.is_worth_an_incident())
         {
-            let end = (!change.is_open()).then_some(change.last_ms / 60_000);
-            found.insert((change.since_ms / 60_000, change.kind), end);
+            let end = (!change.is_open()).then_some(minute(change.last_seen));
+            found.insert((minute(change.since), change.kind), end);
         }
     }
     found.into_iter().map(|((since, kind), end)| (kind, since, end)).collect()
@@ -83,7 +91,7 @@ fn outliers_keep_no_change_open() {
         let usual =
             Totals::uniform(90.0, if (40..50).contains(&step) { 1000.0 } else { 20.0 }, false);
         let outliers = Totals::uniform(f64::from(step % 3 == 0), 10_000.0, false);
-        track.add_step(step * STEP_MS, usual + outliers, true, true);
+        track.add_step(step_start(step), usual + outliers, true, true);
         let is_open = track.changes.iter().any(|known| known.change.is_open());
         assert_eq!(is_open, (42..52).contains(&step), "{step}");
     }
@@ -97,7 +105,7 @@ fn the_failures_of_one_step_are_a_change_only_if_nearly_all_requests_fail() {
             let failures = if step == 40 { failures } else { 1.0 };
             let totals = Totals::uniform(500.0 - failures, 10.0, false)
                 + Totals::uniform(failures, 10.0, true);
-            track.add_step(step * STEP_MS, totals, true, true);
+            track.add_step(step_start(step), totals, true, true);
         }
         assert_eq!(track.changes.len(), expected);
     }
@@ -112,11 +120,10 @@ fn a_rise_of_rare_failures_is_found_in_a_service_with_few_requests() {
         let failures = f64::from(if step < CALM_STEPS { step % 15 == 0 } else { step % 5 < 4 });
         let totals =
             Totals::uniform(20.0 - failures, 10.0, false) + Totals::uniform(failures, 10.0, true);
-        track.add_step(step * STEP_MS, totals, true, true);
+        track.add_step(step_start(step), totals, true, true);
     }
-    let found =
-        track.changes.iter().map(|known| (known.change.kind, known.change.since_ms / STEP_MS));
-    assert_eq!(found.collect::<Vec<_>>(), [(Failures, CALM_STEPS)]);
+    let found = track.changes.iter().map(|known| (known.change.kind, known.change.since));
+    assert_eq!(found.collect::<Vec<_>>(), [(Failures, step_start(CALM_STEPS))]);
 }
 
 #[test]

@@ -3,25 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::PeerKind;
+use tributary_time::{Millis, Timestamp};
 
 use super::gap::Gap;
 use super::track::{Candidate, Cell, Track};
 use crate::aggregates::Row;
-use crate::change::{Change, STEP_MS};
+use crate::change::{Change, STEP};
 use crate::incident::{Call, Graph};
 use crate::subject::{Slice, Subject, Target};
-use crate::timeline::HOUR_MS;
 use crate::totals::Totals;
 
 /// The longest time for which a subject's steps wait because its spans are always late, as they are
 /// behind a Collector that samples whole traces.
-pub(crate) const MAX_DELAY_MS: i64 = 6 * STEP_MS;
+pub(crate) const MAX_DELAY: Millis = STEP.saturating_mul(6);
 /// A step counts as arrived once it has this share of the usual requests.
 const ARRIVED_SHARE: f64 = 2.0 / 3.0;
 /// A subject without requests is forgotten after this time.
-const IDLE_MS: i64 = 3 * HOUR_MS;
+const IDLE: Millis = Millis::from_hours(3);
 /// The address of a new pod has got its name within this time, or belongs to a foreign host.
-const NAMING_MS: i64 = HOUR_MS / 2;
+const NAMING: Millis = Millis::from_mins(30);
 /// A change is redundant if the changes of narrower slices have more than this share of its impact.
 const EXPLAINED_SHARE: f64 = 2.0 / 3.0;
 const TRACK_BYTES: usize = 2048;
@@ -33,14 +33,14 @@ pub(super) struct Tracks {
     /// Whether a subject was left out since `max_count` was set.
     pub(super) is_full: bool,
     /// The narrowest slices, each with the end of its latest step with requests.
-    slices: BTreeMap<Slice, i64>,
+    slices: BTreeMap<Slice, Timestamp>,
     /// Whether the tenant has several environments. Only then is there a slice for all of them
     /// together, which would otherwise repeat the single one.
     pub(super) has_environments: bool,
     /// Whether the tenant has several regions. Only then are there slices for all regions together.
     pub(super) has_regions: bool,
     /// The requests of all services that were added to their tracks, by the start of their step.
-    pub(super) requests: BTreeMap<i64, f64>,
+    pub(super) requests: BTreeMap<Timestamp, f64>,
 }
 
 /// The track of a target in one slice.
@@ -50,10 +50,10 @@ struct Sliced {
     /// The steps that were read and not yet added, the latest first.
     waiting: Vec<Cell>,
     /// The start of the step that is added next.
-    next_ms: i64,
+    next_start: Timestamp,
     /// How far the track stays behind the present: the shortest delay with which a step has
     /// arrived.
-    delay_ms: i64,
+    delay: Millis,
 }
 
 impl Tracks {
@@ -77,7 +77,7 @@ impl Tracks {
     }
 
     pub(super) fn resume(&mut self, Subject { slice, target }: &Subject, change: Change) {
-        self.note_slice(slice, change.last_ms);
+        self.note_slice(slice, change.last_seen);
         let target_tracks = self.by_target.entry(target.clone()).or_default();
         if !target_tracks.iter().any(|sliced| sliced.slice == *slice) {
             target_tracks.push(Sliced::new(slice.clone()));
@@ -91,22 +91,22 @@ impl Tracks {
     }
 
     /// Drops the steps that were not added, and forgets the subjects that have ended.
-    pub(super) fn tidy(&mut self, now_ms: i64) {
+    pub(super) fn tidy(&mut self, now: Timestamp) {
         self.by_target.retain(|_, target_tracks| {
             target_tracks.retain_mut(|Sliced { track, waiting, .. }| {
                 *waiting = Vec::new();
-                !track.changes.is_empty() || track.last_ms > now_ms - IDLE_MS
+                !track.changes.is_empty() || track.last_seen > now - IDLE
             });
             !target_tracks.is_empty()
         });
-        self.slices.retain(|_, last_ms| *last_ms > now_ms - IDLE_MS);
+        self.slices.retain(|_, last_seen| *last_seen > now - IDLE);
         self.count = self.by_target.values().map(Vec::len).sum();
     }
 
-    /// Keeps a row's steps until they are added. Its first step begins at `start_ms`.
-    pub(super) fn load(&mut self, start_ms: i64, Row { slice, target, steps }: Row<'_>) {
+    /// Keeps a row's steps until they are added. Its first step begins at `start`.
+    pub(super) fn load(&mut self, start: Timestamp, Row { slice, target, steps }: Row<'_>) {
         let Some((last, _)) = steps.last() else { return };
-        self.note_slice(slice, start_ms + (*last as i64 + 1) * STEP_MS);
+        self.note_slice(slice, start + (*last as i64 + 1) * STEP);
         if !self.by_target.contains_key(target) {
             self.by_target.insert(target.clone(), Vec::new());
         }
@@ -129,16 +129,16 @@ impl Tracks {
             }
         }
         for sliced in target_tracks.iter_mut().filter(|sliced| sliced.slice.contains(slice)) {
-            sliced.load(start_ms, steps);
+            sliced.load(start, steps);
         }
     }
 
     /// Learns from the loaded steps how late the spans of each subject are.
-    pub(super) fn measure_delays(&mut self, present_ms: i64) {
-        for Sliced { track, waiting, delay_ms, .. } in self.by_target.values_mut().flatten() {
+    pub(super) fn measure_delays(&mut self, present: Timestamp) {
+        for Sliced { track, waiting, delay, .. } in self.by_target.values_mut().flatten() {
             let least = ARRIVED_SHARE * track.usual_per_step();
             if let Some(cell) = waiting.iter().find(|cell| cell.totals().requests >= least) {
-                *delay_ms = (present_ms - cell.start_ms - STEP_MS).min(*delay_ms);
+                *delay = (present - cell.start - STEP).min(*delay);
             }
         }
     }
@@ -149,28 +149,28 @@ impl Tracks {
         for (target, target_tracks) in &mut self.by_target {
             for other in others.by_target.get(target).into_iter().flatten() {
                 if let Some(own) = target_tracks.iter_mut().find(|own| own.slice == other.slice) {
-                    own.delay_ms = own.delay_ms.min(other.delay_ms);
+                    own.delay = own.delay.min(other.delay);
                 }
             }
         }
     }
 
     /// Adds one step to each track that needs it, and that need not wait for it.
-    pub(super) fn add_step(&mut self, start_ms: i64, present_ms: i64, gaps: &[Gap]) {
-        let end_ms = start_ms + STEP_MS;
-        let gaps: Vec<_> = gaps.iter().filter(|gap| gap.overlaps(start_ms, end_ms)).collect();
+    pub(super) fn add_step(&mut self, start: Timestamp, present: Timestamp, gaps: &[Gap]) {
+        let end = start + STEP;
+        let gaps: Vec<_> = gaps.iter().filter(|gap| gap.overlaps(start, end)).collect();
         let lacks_spans = |slice: &&Slice| {
             gaps.iter().any(|gap| slice.region.as_ref().is_some_and(|region| gap.affects(region)))
         };
         let incomplete: Vec<_> = self.slices.keys().filter(lacks_spans).collect();
         let mut requests = 0.0;
         for (target, target_tracks) in &mut self.by_target {
-            for Sliced { slice, track, waiting, next_ms, delay_ms } in target_tracks {
-                if start_ms < *next_ms || end_ms + *delay_ms > present_ms {
+            for Sliced { slice, track, waiting, next_start, delay } in target_tracks {
+                if start < *next_start || end + *delay > present {
                     continue;
                 }
-                *next_ms = end_ms;
-                let cell = waiting.pop_if(|cell| cell.start_ms == start_ms);
+                *next_start = end;
+                let cell = waiting.pop_if(|cell| cell.start == start);
                 let mut totals = cell.as_ref().map(Cell::totals).unwrap_or_default();
                 let is_complete = !incomplete.iter().any(|other| slice.contains(other));
                 if slice.region.is_some() {
@@ -179,10 +179,10 @@ impl Tracks {
                     // The other regions may be slower than the missing one, and have own tracks.
                     totals = Totals::default();
                 }
-                track.add_step(start_ms, totals, is_complete, target.is_service());
+                track.add_step(start, totals, is_complete, target.is_service());
             }
         }
-        *self.requests.entry(start_ms).or_default() += requests;
+        *self.requests.entry(start).or_default() += requests;
     }
 
     /// The open changes that `is_wanted` accepts, with their subjects.
@@ -214,7 +214,7 @@ impl Tracks {
         let track =
             &mut target_tracks.iter_mut().find(|sliced| sliced.slice == subject.slice)?.track;
         let at = track.changes.iter().position(|known| {
-            known.change.kind == change.kind && known.change.since_ms == change.since_ms
+            known.change.kind == change.kind && known.change.since == change.since
         })?;
         Some((track, at))
     }
@@ -258,9 +258,9 @@ impl Tracks {
         )
     }
 
-    /// Compares all services and calls of a slice with the time before `since_ms`. A service that
+    /// Compares all services and calls of a slice with the time before `since`. A service that
     /// runs only in other slices is taken from the widest one, so that calls to it can be followed.
-    pub(super) fn graph(&self, slice: &Slice, since_ms: i64, end_ms: i64) -> Graph {
+    pub(super) fn graph(&self, slice: &Slice, since: Timestamp, end: Timestamp) -> Graph {
         let mut services = BTreeMap::new();
         let mut foreign = BTreeSet::new();
         let mut calls = Vec::new();
@@ -275,7 +275,7 @@ impl Tracks {
             else {
                 continue;
             };
-            let totals = track.compare(since_ms, end_ms);
+            let totals = track.compare(since, end);
             match target.clone() {
                 Target::Service(service) => {
                     if is_foreign {
@@ -288,7 +288,7 @@ impl Tracks {
                         && callee
                             .name
                             .starts_with(|first: char| first.is_ascii_digit() || first == '[')
-                        && track.first_ms > since_ms - NAMING_MS;
+                        && track.first_seen > since - NAMING;
                     calls.push((Call { caller, callee, totals }, is_new_address));
                 }
             }
@@ -306,15 +306,15 @@ impl Tracks {
         self.by_target.values().map(target_bytes).sum()
     }
 
-    fn note_slice(&mut self, slice: &Slice, last_ms: i64) {
-        if let Some(known_ms) = self.slices.get_mut(slice) {
-            *known_ms = last_ms.max(*known_ms);
+    fn note_slice(&mut self, slice: &Slice, last_seen: Timestamp) {
+        if let Some(known) = self.slices.get_mut(slice) {
+            *known = last_seen.max(*known);
         } else if slice.region.is_some() && self.slices.len() < self.max_count {
             if let Some(other) = self.slices.keys().next() {
                 self.has_environments |= other.environment != slice.environment;
                 self.has_regions |= other.region != slice.region;
             }
-            self.slices.insert(slice.clone(), last_ms);
+            self.slices.insert(slice.clone(), last_seen);
         }
     }
 
@@ -328,20 +328,20 @@ impl Tracks {
 impl Sliced {
     fn new(slice: Slice) -> Self {
         let track = Track::default();
-        Sliced { slice, track, waiting: Vec::new(), next_ms: i64::MIN, delay_ms: MAX_DELAY_MS }
+        Sliced { slice, track, waiting: Vec::new(), next_start: Timestamp::MIN, delay: MAX_DELAY }
     }
 
-    fn load(&mut self, start_ms: i64, steps: &[(usize, Totals)]) {
+    fn load(&mut self, start: Timestamp, steps: &[(usize, Totals)]) {
         let mut at = 0;
         for (step, totals) in steps.iter().rev() {
-            let start_ms = start_ms + *step as i64 * STEP_MS;
-            if start_ms < self.next_ms {
+            let start = start + *step as i64 * STEP;
+            if start < self.next_start {
                 break;
             }
-            at += self.waiting[at..].iter().take_while(|cell| cell.start_ms > start_ms).count();
-            match self.waiting.get_mut(at).filter(|cell| cell.start_ms == start_ms) {
-                Some(cell) => *cell = Cell::new(start_ms, cell.totals() + *totals),
-                None => self.waiting.insert(at, Cell::new(start_ms, *totals)),
+            at += self.waiting[at..].iter().take_while(|cell| cell.start > start).count();
+            match self.waiting.get_mut(at).filter(|cell| cell.start == start) {
+                Some(cell) => *cell = Cell::new(start, cell.totals() + *totals),
+                None => self.waiting.insert(at, Cell::new(start, *totals)),
             }
         }
     }

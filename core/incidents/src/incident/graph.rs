@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tributary_model::PeerKind;
 use tributary_query::Node;
+use tributary_time::Millis;
 
 use crate::change::ChangeKind;
 use crate::totals::Compared;
@@ -87,7 +88,7 @@ impl Graph {
             self.calls[range].iter_mut().filter(|call| call.callee.kind == PeerKind::Service);
         let likely = named.max_by(|a, b| lost(a).total_cmp(&lost(b)));
         match likely.filter(|call| 2.0 * lost(call) > new.totals.now.requests) {
-            Some(call) => call.totals.now += new.totals.now.lasting(0),
+            Some(call) => call.totals.now += new.totals.now.lasting(Millis::ZERO),
             None => return Some(new),
         }
         None

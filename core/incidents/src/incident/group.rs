@@ -4,16 +4,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::{Labels, PeerKind};
+use tributary_time::{Millis, Timestamp};
 
 use super::record::{Incident, IncidentState, Record};
 use super::sentence::SliceNames;
-use super::symptom::{Symptom, TOGETHER_MS};
-use crate::change::{ChangeKind, Impact, Phase, STEP_MS};
+use super::symptom::{Symptom, TOGETHER};
+use crate::change::{ChangeKind, Impact, Phase, STEP};
 use crate::subject::{Slice, Target};
 use crate::text::{self, percent};
 
 /// A change of the same kind continues an incident if it begins within this time after its end.
-const REOPENED_WITHIN_MS: i64 = 5 * 60_000;
+const REOPENED_WITHIN: Millis = Millis::from_mins(5);
 /// An incident is **widespread** if so many services are roots of changes that began together.
 /// Fewer can be faults that have only their time in common.
 const MANY_ROOTS: usize = 10;
@@ -26,7 +27,7 @@ const NEARLY_ALL: f64 = 0.9;
 const FEW_ROOTS: usize = 3;
 /// The time after the start of a widespread incident within which further changes join it. The
 /// change of a service with few requests may seem to begin this much later.
-const SPREADING_MS: i64 = 15 * 60_000;
+const SPREADING: Millis = Millis::from_mins(15);
 /// The times of an incident are those of the symptoms with at least this share of the largest
 /// impact. The others have too few requests for exact times.
 const MAJOR_SHARE: f64 = 0.25;
@@ -41,7 +42,7 @@ pub(crate) struct Group<'a> {
     /// The symptoms with their indexes, the earliest first.
     members: Vec<(usize, &'a Symptom)>,
     environment: Option<&'a str>,
-    last_ms: i64,
+    last_seen: Timestamp,
     is_widespread: bool,
     slice_names: SliceNames,
 }
@@ -49,7 +50,7 @@ pub(crate) struct Group<'a> {
 /// Groups symptoms into incidents. The group with the largest impact comes first.
 pub(crate) fn groups(symptoms: &[Symptom], slice_names: SliceNames) -> Vec<Group<'_>> {
     let mut sorted: Vec<_> = symptoms.iter().enumerate().collect();
-    sorted.sort_by_key(|(_, symptom)| symptom.change.since_ms);
+    sorted.sort_by_key(|(_, symptom)| symptom.change.since);
     let mut by_root = BTreeMap::<(&str, bool), Vec<Group<'_>>>::new();
     for member @ (_, symptom) in sorted {
         let root_groups = by_root.entry((symptom.root.name(), symptom.is_drift)).or_default();
@@ -64,13 +65,12 @@ pub(crate) fn groups(symptoms: &[Symptom], slice_names: SliceNames) -> Vec<Group
 }
 
 fn join_widespread(mut groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
-    groups.sort_by_key(|group| Reverse(group.first().change.since_ms));
+    groups.sort_by_key(|group| Reverse(group.first().change.since));
     let mut joined = Vec::new();
     while let Some(mut first) = groups.pop() {
-        let since_ms = first.first().change.since_ms;
-        let within =
-            |time_ms| move |group: &Group<'_>| group.first().change.since_ms - since_ms <= time_ms;
-        let together = groups.iter().rev().take_while(|group| within(TOGETHER_MS)(group));
+        let since = first.first().change.since;
+        let within = |limit| move |group: &Group<'_>| group.first().change.since - since <= limit;
+        let together = groups.iter().rev().take_while(|group| within(TOGETHER)(group));
         let slices = widespread_slices(together.chain([&first]));
         let is_inside = |group: &Group<'_>| {
             let overlaps =
@@ -78,8 +78,7 @@ fn join_widespread(mut groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
             group.symptoms().all(|symptom| !symptom.is_drift && overlaps(&symptom.subject.slice))
         };
         if is_inside(&first) {
-            let later =
-                groups.extract_if(.., |group| within(SPREADING_MS)(group) && is_inside(group));
+            let later = groups.extract_if(.., |group| within(SPREADING)(group) && is_inside(group));
             for group in later {
                 first.is_widespread = true;
                 for member in group.members {
@@ -143,9 +142,9 @@ impl<'a> Group<'a> {
         self.members.iter().map(|(at, _)| *at)
     }
 
-    /// Whether the group is closed for good: no change that is found after `time_ms` can join it.
-    pub(crate) fn is_final(&self, time_ms: i64) -> bool {
-        !self.is_open() && self.last_ms + REOPENED_WITHIN_MS + SPREADING_MS < time_ms
+    /// Whether the group is closed for good: no change that is found after `time` can join it.
+    pub(crate) fn is_final(&self, time: Timestamp) -> bool {
+        !self.is_open() && self.last_seen + REOPENED_WITHIN + SPREADING < time
     }
 
     /// The indexes of the symptoms whose sentences describe the incident: that of the first root,
@@ -168,7 +167,7 @@ impl<'a> Group<'a> {
                 weight >= MAJOR_SHARE * *largest.entry(symptom.change.kind).or_insert(weight)
             })
             .collect();
-        let last_ms = major.iter().map(|symptom| symptom.change.last_ms).max();
+        let last_seen = major.iter().map(|symptom| symptom.change.last_seen).max();
         let state = if self.is_open() {
             IncidentState::Ongoing
         } else if major.iter().any(|symptom| symptom.change.phase == Phase::Accepted) {
@@ -188,9 +187,9 @@ impl<'a> Group<'a> {
             is_drift: main.is_drift,
             is_widespread: self.is_widespread,
             state,
-            since: major.iter().map(|symptom| symptom.change.since_ms).min().unwrap_or_default(),
-            until: if state == IncidentState::Ongoing { None } else { last_ms },
-            found_at: symptoms.iter().map(|symptom| symptom.found_ms).min().unwrap_or_default(),
+            since: major.iter().map(|symptom| symptom.change.since).min().unwrap_or_default(),
+            until: if state == IncidentState::Ongoing { None } else { last_seen },
+            found_at: symptoms.iter().map(|symptom| symptom.found_at).min().unwrap_or_default(),
             environment: self.environment.map(Into::into),
             regions: distinct(regions, MAX_REGIONS),
             services: distinct(
@@ -223,7 +222,7 @@ impl<'a> Group<'a> {
         let mut group = Group {
             members: Vec::new(),
             environment: None,
-            last_ms: 0,
+            last_seen: Timestamp::EPOCH,
             is_widespread: false,
             slice_names,
         };
@@ -234,7 +233,7 @@ impl<'a> Group<'a> {
     fn add(&mut self, member @ (_, symptom): (usize, &'a Symptom)) {
         self.members.push(member);
         self.environment = self.environment.or(symptom.subject.slice.environment.as_deref());
-        self.last_ms = self.last_ms.max(symptom.change.last_ms);
+        self.last_seen = self.last_seen.max(symptom.change.last_seen);
     }
 
     fn first(&self) -> &'a Symptom {
@@ -252,10 +251,10 @@ impl<'a> Group<'a> {
     /// Whether a symptom with the same root belongs to this incident. A service that stops after it
     /// was slow has a second incident, with its own start.
     fn is_continued_by(&self, symptom: &Symptom) -> bool {
-        let since_ms = symptom.change.since_ms;
-        let overlaps = since_ms + STEP_MS < self.last_ms || symptom.change.last_ms <= self.last_ms;
+        let since = symptom.change.since;
+        let overlaps = since + STEP < self.last_seen || symptom.change.last_seen <= self.last_seen;
         let is_repeated = || {
-            since_ms <= self.last_ms + REOPENED_WITHIN_MS
+            since <= self.last_seen + REOPENED_WITHIN
                 && self.symptoms().any(|other| other.root.kind == symptom.root.kind)
         };
         let environments = self.environment.zip(symptom.subject.slice.environment.as_deref());
@@ -266,10 +265,10 @@ impl<'a> Group<'a> {
     fn described_members(&self) -> impl Iterator<Item = (usize, &'a Symptom)> {
         let mut members = self.members.clone();
         members.retain(|(_, symptom)| !symptom.sentence.is_empty());
-        let since_ms = self.first().change.since_ms;
+        let since = self.first().change.since;
         members.sort_by_cached_key(|(_, symptom)| {
             let rank = (!self.is_widespread).then(|| symptom.root.rank());
-            let is_later = symptom.change.since_ms > since_ms + TOGETHER_MS;
+            let is_later = symptom.change.since > since + TOGETHER;
             let is_indirect = symptom.subject.target != symptom.root.target;
             (rank, is_later, is_indirect, Reverse(symptom.impact().weight() as u64))
         });

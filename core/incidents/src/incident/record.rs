@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use tributary_model::{Labels, PeerKind};
 use tributary_store::Matcher;
+use tributary_time::Timestamp;
 use ts_rs::TS;
 
 use super::symptom::Symptom;
@@ -40,11 +41,17 @@ pub struct Incident {
     /// Whether many services have changed together, without a root among them.
     pub is_widespread: bool,
     pub state: IncidentState,
-    pub since: i64,
+    #[ts(as = "i64")]
+    #[cfg_attr(feature = "schema", schemars(with = "i64"))]
+    pub since: Timestamp,
     /// `None` while it goes on.
-    pub until: Option<i64>,
+    #[ts(as = "Option<i64>")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<i64>"))]
+    pub until: Option<Timestamp>,
     /// The time up to which the data had been examined when it was found.
-    pub found_at: i64,
+    #[ts(as = "i64")]
+    #[cfg_attr(feature = "schema", schemars(with = "i64"))]
+    pub found_at: Timestamp,
     /// `None` if it shows only in all environments together. Spans without one have the empty name.
     pub environment: Option<String>,
     /// The regions in which it shows. There are none if it shows only in all together.
@@ -74,7 +81,9 @@ pub enum IncidentState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, TS)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Revision {
-    pub at: i64,
+    #[ts(as = "i64")]
+    #[cfg_attr(feature = "schema", schemars(with = "i64"))]
+    pub at: Timestamp,
     pub text: String,
 }
 
@@ -92,9 +101,13 @@ pub struct ChangeSummary {
     pub environment: Option<String>,
     pub region: Option<String>,
     pub kind: ChangeKind,
-    pub since: i64,
+    #[ts(as = "i64")]
+    #[cfg_attr(feature = "schema", schemars(with = "i64"))]
+    pub since: Timestamp,
     /// `None` while it goes on.
-    pub until: Option<i64>,
+    #[ts(as = "Option<i64>")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<i64>"))]
+    pub until: Option<Timestamp>,
     /// The figure since its start, and before: a share of failures, a mean in milliseconds, or
     /// requests per second.
     pub now: f64,
@@ -112,13 +125,13 @@ impl Record {
     }
 
     /// The end of the latest step that had a change.
-    pub fn last_ms(&self) -> i64 {
-        let ends_ms = self.symptoms.iter().map(|symptom| symptom.change.last_ms);
-        ends_ms.max().unwrap_or(self.incident.since)
+    pub fn last_seen(&self) -> Timestamp {
+        let ends = self.symptoms.iter().map(|symptom| symptom.change.last_seen);
+        ends.max().unwrap_or(self.incident.since)
     }
 
-    pub fn overlaps(&self, Period { start_ms, end_ms }: Period) -> bool {
-        self.incident.since < end_ms && self.incident.until.is_none_or(|until| until > start_ms)
+    pub fn overlaps(&self, Period { start, end }: Period) -> bool {
+        self.incident.since < end && self.incident.until.is_none_or(|until| until > start)
     }
 
     /// Whether a node is the incident's root, is affected by it, or passes it on.
@@ -193,8 +206,8 @@ impl Record {
             environment: subject.slice.environment.clone(),
             region: subject.slice.region.clone(),
             kind: change.kind,
-            since: change.since_ms,
-            until: (!is_open).then_some(change.last_ms),
+            since: change.since,
+            until: (!is_open).then_some(change.last_seen),
             now: figure(change.totals.now),
             usual: figure(change.totals.usual),
             impact: symptom.impact().map(f64::round),
@@ -203,8 +216,8 @@ impl Record {
 }
 
 impl ChangeSummary {
-    pub(crate) fn overlaps(&self, Period { start_ms, end_ms }: Period) -> bool {
-        self.since < end_ms && self.until.is_none_or(|until| until > start_ms)
+    pub(crate) fn overlaps(&self, Period { start, end }: Period) -> bool {
+        self.since < end && self.until.is_none_or(|until| until > start)
     }
 }
 

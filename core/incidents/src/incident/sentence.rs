@@ -59,7 +59,7 @@ impl Description {
             Origin::Service(service, _) => (graph.compare(service), None),
             Origin::Call(call, _) => (call.totals, graph.services.get(root.name()).copied()),
         };
-        let period = Period { start_ms: change.since_ms, end_ms: change.last_ms };
+        let period = Period { start: change.since, end: change.last_seen };
         Description { root, place, period, totals, requests, candidates: String::new() }
     }
 
@@ -75,7 +75,7 @@ impl Description {
     }
 
     fn change(&self, cause: Option<&Cause>) -> String {
-        let mut at = text::time_of_day(self.period.start_ms);
+        let mut at = text::time_of_day(self.period.start);
         let Compared { now, usual } = self.totals;
         let mut labels = labels(cause);
         if let Some(cause) = cause
@@ -165,7 +165,7 @@ pub(super) fn drift(
     change: &Change,
 ) -> String {
     let subject = subject(root, None, place);
-    let since = text::date_and_time(change.since_ms);
+    let since = text::date_and_time(change.since);
     if root.kind == Slow {
         let [before, after] = [usual, now].map(|totals| duration(totals.mean_ms()));
         format!("Mean latency{subject} has drifted from {before} to {after} since {since}.")

@@ -1,6 +1,7 @@
 //! A change that is part of an incident, with one of its roots.
 
 use tributary_model::PeerKind;
+use tributary_time::{Millis, Timestamp};
 
 use super::graph::{Call, Graph};
 use super::root::Root;
@@ -11,7 +12,7 @@ use crate::subject::{Subject, Target};
 use crate::totals::Compared;
 
 /// Changes have begun together if their starts differ by at most this time.
-pub(super) const TOGETHER_MS: i64 = 2 * 60_000;
+pub(super) const TOGETHER: Millis = Millis::from_mins(2);
 /// Slow calls are not reported while they add less than this share to the latency of their caller.
 const LEAST_ADDED_LATENCY: f64 = 0.2;
 /// Calls are reported anyway if they take this many times as long as usual, and at least
@@ -40,14 +41,14 @@ pub(crate) struct Symptom {
     /// The share of its slice's requests that the subject usually has. It is 0 for calls.
     pub(crate) share_of_slice: f64,
     /// The end of the step in which it was found.
-    pub(crate) found_ms: i64,
+    pub(crate) found_at: Timestamp,
     /// The sentence that says what has happened at the root. It is empty for a side effect.
     pub(crate) sentence: String,
     /// A sentence about a caller that retries on the way to the root, if there is one.
     pub(crate) retries: String,
     /// The end of the period that was last traced. This field and the following ones are not
     /// stored.
-    pub(crate) traced_ms: i64,
+    pub(crate) traced_to: Timestamp,
     /// The facts behind `sentence`, kept until the labels at the root have been searched.
     pub(crate) description: Option<Box<Description>>,
     /// Whether the symptom was found by an earlier examiner, and taken over from its record.
@@ -59,7 +60,7 @@ pub(crate) struct Tracing<'a> {
     pub(crate) graph: &'a Graph,
     pub(crate) others: &'a [Symptom],
     pub(crate) slice_names: SliceNames,
-    pub(crate) found_ms: i64,
+    pub(crate) found_at: Timestamp,
 }
 
 impl Symptom {
@@ -84,10 +85,10 @@ impl Symptom {
             share: 1.0,
             path: Vec::new(),
             share_of_slice: 0.0,
-            found_ms: change.last_ms,
+            found_at: change.last_seen,
             sentence: String::new(),
             retries: String::new(),
-            traced_ms: change.last_ms,
+            traced_to: change.last_seen,
             description: None,
             is_resumed: false,
             change,
@@ -95,13 +96,13 @@ impl Symptom {
     }
 
     pub(crate) fn is_of(&self, subject: &Subject, change: &Change) -> bool {
-        self.change.since_ms == change.since_ms
+        self.change.since == change.since
             && self.change.kind == change.kind
             && self.subject == *subject
     }
 
     pub(crate) fn began_with(&self, other: &Symptom) -> bool {
-        (self.change.since_ms - other.change.since_ms).abs() <= TOGETHER_MS
+        self.change.since.abs_diff(other.change.since) <= TOGETHER
     }
 
     pub(crate) fn has_root_of(&self, other: &Symptom) -> bool {
@@ -123,10 +124,10 @@ impl Symptom {
             && self.root.target != self.subject.target
             && let Some(totals) = graph.services.get(&callee.name)
         {
-            let Change { kind, since_ms, last_ms, .. } = self.change;
+            let Change { kind, since, last_seen, .. } = self.change;
             let target = Target::Service(callee.name.clone());
             let subject = Subject { slice: self.subject.slice.clone(), target };
-            changes.push((subject, Change::new(kind, since_ms, last_ms, *totals)));
+            changes.push((subject, Change::new(kind, since, last_seen, *totals)));
         }
         changes
     }
@@ -206,7 +207,7 @@ impl Tracing<'_> {
         Symptom {
             share,
             path: path.iter().map(|call| call.names()).collect(),
-            found_ms: self.found_ms,
+            found_at: self.found_at,
             sentence: description.sentence(None),
             retries: retries.unwrap_or_default(),
             description: Some(Box::new(description)),

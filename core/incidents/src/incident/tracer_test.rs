@@ -1,4 +1,5 @@
 use tributary_query::Node;
+use tributary_time::{Millis, Timestamp};
 
 use super::*;
 use crate::change::Change;
@@ -59,12 +60,13 @@ fn texts_in(system: &[(&str, Counts)], changed: &[(&str, Counts)]) -> Vec<String
             [(Failures, totals.fails_more()), (Slow, totals.is_slower()), (Stopped, has_stopped)];
         for (kind, _) in kinds.into_iter().filter(|(_, has_changed)| *has_changed) {
             let subject = Subject { slice: Slice::default(), target: target.clone() };
-            changes.push((subject, Change::new(kind, 40 * 60_000, 60 * 60_000, totals)));
+            let [since, last_seen] = [40, 60].map(|minute| Timestamp::from_secs(60 * minute));
+            changes.push((subject, Change::new(kind, since, last_seen, totals)));
         }
     }
     let graph = Graph::new(services, calls);
     let slice_names = SliceNames::default();
-    let tracing = Tracing { graph: &graph, others: &[], slice_names, found_ms: 0 };
+    let tracing = Tracing { graph: &graph, others: &[], slice_names, found_at: Timestamp::EPOCH };
     let symptoms: Vec<Symptom> =
         changes.iter().flat_map(|(subject, change)| tracing.symptoms(subject, change)).collect();
     groups(&symptoms, slice_names).iter().map(|group| group.draft().incident.text).collect()
@@ -74,7 +76,7 @@ fn totals(counts: Counts, minutes: i64) -> Totals {
     let [requests, failures, mean_ms] = counts.map(f64::from);
     let per_minute = Totals::uniform(requests - failures, mean_ms, false)
         + Totals::uniform(failures, mean_ms, true);
-    per_minute.scaled(minutes as f64).lasting(minutes * 60_000)
+    per_minute.scaled(minutes as f64).lasting(Millis::from_mins(minutes))
 }
 
 fn node(name: &str) -> Node {

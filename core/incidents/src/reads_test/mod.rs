@@ -6,16 +6,16 @@ mod shop;
 use std::collections::BTreeSet;
 
 use tributary_model::{Naming, Tenant};
+use tributary_time::Millis;
 
 use self::recording::{ALL, Reads, Recording};
-use self::shop::{END_MS, NEW_SERVICE, shop};
-use crate::timeline::HOUR_MS;
+use self::shop::{END, NEW_SERVICE, shop};
 use crate::{
     Overview, OverviewRequest, Period, Present, Priority, Progress, Reader, Record, Watcher,
     explain, overview,
 };
 
-const LAST_HOUR: Period = Period { start_ms: END_MS - HOUR_MS, end_ms: END_MS };
+const LAST_HOUR: Period = Period { start: END.saturating_sub(Millis::HOUR), end: END };
 const AFFECTED: [&str; 4] = ["gateway", "inventory", "orders", "reports"];
 
 struct World {
@@ -36,7 +36,7 @@ impl World {
             tenant: &self.tenant,
             naming: &self.naming,
             matchers: Vec::new(),
-            complete_to_ms: END_MS,
+            complete_to: END,
             warnings: Default::default(),
         }
     }
@@ -50,19 +50,19 @@ impl World {
     async fn records(&self) -> Vec<Record> {
         let reader = self.reader();
         let mut watcher = Watcher::new(Vec::new(), Progress::default(), 1 << 20);
-        let present = Present { end_ms: END_MS, gaps: Vec::new() };
+        let present = Present { end: END, gaps: Vec::new() };
         while !watcher.has_reached(&present) {
             watcher.follow(&reader, &present).await.unwrap();
         }
         for priority in Priority::ALL {
             for _ in 0..2 {
-                watcher.check_history(&reader, priority, None, END_MS).await.unwrap();
+                watcher.check_history(&reader, priority, None, END).await.unwrap();
             }
             while watcher.can_replay(priority) {
                 watcher.replay(&reader, priority).await.unwrap();
             }
         }
-        watcher.check_history(&reader, Priority::Background, None, END_MS).await.unwrap();
+        watcher.check_history(&reader, Priority::Background, None, END).await.unwrap();
         assert!(watcher.progress().examination(LAST_HOUR).pending.is_empty());
         watcher.records().cloned().collect()
     }
@@ -109,7 +109,7 @@ async fn a_page_reads_only_its_service_and_the_callers_of_its_pods() {
 async fn the_page_of_a_new_service_has_the_offset_of_the_others() {
     let world = World::new(false).await;
     let page = explain(&world.reader(), Some(NEW_SERVICE), LAST_HOUR, None, &[]).await.unwrap();
-    assert_eq!(page.offset, Some(HOUR_MS));
+    assert_eq!(page.offset, Some(Millis::HOUR.as_ms()));
     assert_eq!(world.reads().aggregates, set(&[ALL, NEW_SERVICE]));
 }
 

@@ -15,11 +15,9 @@ use tributary_query::span_series::{Options, SpanSeries};
 use tributary_raft::ReplicatedStore;
 use tributary_runtime::Shutdown;
 use tributary_runtime::testing::ManualClock;
+use tributary_time::{Millis, Timestamp};
 
-use crate::timeline::HOUR_MS;
-
-pub(super) const END_MS: i64 = 480_012 * HOUR_MS;
-const MINUTE_MS: i64 = 60_000;
+pub(super) const END: Timestamp = Timestamp::from_secs(480_012 * 3600);
 
 /// Each caller with its callee, and whether a slow database delays both. Callees in capitals are
 /// databases, and `inventory` is called by the address of its pod.
@@ -47,11 +45,11 @@ struct Shop {
 pub(super) async fn shop(has_incident: bool) -> SpanSeries {
     let mut shop = Shop::default();
     for minutes_ago in 0..120 {
-        let end_ms = END_MS - minutes_ago * MINUTE_MS;
+        let end = END - Millis::from_mins(minutes_ago);
         for (caller, callee, uses_postgres) in CALLS {
             if caller != NEW_SERVICE || minutes_ago < 60 {
                 let is_slow = has_incident && uses_postgres && minutes_ago < 20;
-                shop.add_minute(caller, callee, end_ms, if is_slow { 300 } else { 0 });
+                shop.add_minute(caller, callee, end, if is_slow { 300 } else { 0 });
             }
         }
     }
@@ -59,20 +57,15 @@ pub(super) async fn shop(has_incident: bool) -> SpanSeries {
 }
 
 impl Shop {
-    fn add_minute(&mut self, caller: &str, callee: &str, end_ms: i64, added_ms: u64) {
+    fn add_minute(&mut self, caller: &str, callee: &str, end: Timestamp, added_ms: u64) {
         let request = Group {
             service: caller.into(),
             span_name: "GET".into(),
             kind: SpanKind::Server,
             ..Group::default()
         };
-        self.count(&request, end_ms, 19, 10 + added_ms);
-        self.count(
-            &Group { status: StatusCode::Error, ..request.clone() },
-            end_ms,
-            1,
-            40 + added_ms,
-        );
+        self.count(&request, end, 19, 10 + added_ms);
+        self.count(&Group { status: StatusCode::Error, ..request.clone() }, end, 1, 40 + added_ms);
         let (peer, kind) = match callee {
             "inventory" => ("10.0.0.1:8080", ""),
             "POSTGRES" | "REDIS" => (callee, "database"),
@@ -84,29 +77,29 @@ impl Shop {
             dimensions: Labels::from_pairs([(PEER, peer), (PEER_KIND, kind)]),
             ..request
         };
-        self.count(&call, end_ms, 20, 8 + added_ms);
+        self.count(&call, end, 20, 8 + added_ms);
         if kind.is_empty() {
             let inbound =
                 Group { family: Family::Inbound, service: callee.into(), ..Group::default() };
-            self.count(&inbound, end_ms, 20, 0);
+            self.count(&inbound, end, 20, 0);
             let tenant = Tenant::default();
-            let ids = SpanIds { trace: [1; 16], span: end_ms.to_be_bytes() };
+            let ids = SpanIds { trace: [1; 16], span: end.as_ms().to_be_bytes() };
             for group in call.aggregate().into_iter().chain([inbound]) {
                 let by_group = self.exemplars.entry(tenant.clone()).or_default();
                 let exemplars = by_group.entry(group.id(&tenant)).or_default();
-                exemplars.add(Exemplar::for_call(ids, end_ms - 1));
+                exemplars.add(Exemplar::for_call(ids, end - Millis::ONE));
             }
         }
     }
 
-    fn count(&mut self, group: &Group, end_ms: i64, spans: u32, duration_ms: u64) {
+    fn count(&mut self, group: &Group, end: Timestamp, spans: u32, duration_ms: u64) {
         let tenant = Tenant::default();
         let layout = Layout::default();
         let groups = &mut self.deltas.tenant(&tenant).layout(layout.id(), &layout).groups;
         let content = groups
             .entry(group.id(&tenant))
             .or_insert_with(|| GroupContent { group: group.clone(), windows: BTreeMap::new() });
-        let delta = content.windows.entry(WindowEnd(end_ms)).or_default();
+        let delta = content.windows.entry(WindowEnd::at(end)).or_default();
         for _ in 0..spans {
             delta.observe(&layout, duration_ms * 1_000_000);
         }
@@ -131,7 +124,7 @@ impl Shop {
             shard: ShardId(0),
             seq: Seq(1),
             digest: Digest(deltas.digest()),
-            watermark_ms: END_MS,
+            watermark_ms: END.as_ms(),
             payload: deltas.encode().into(),
         };
         let payload = encode_exemplars(&self.exemplars).into();
@@ -140,6 +133,6 @@ impl Shop {
         {
             assert_eq!(handle.propose(ShardId(0), message).await, Ok(Ack::Applied));
         }
-        SpanSeries::new(handle, Options::default(), Arc::new(ManualClock::at_ms(END_MS)))
+        SpanSeries::new(handle, Options::default(), Arc::new(ManualClock::at(END)))
     }
 }

@@ -4,6 +4,7 @@ use std::array;
 
 use tributary_model::{Labels, PeerKind};
 use tributary_query::Node;
+use tributary_time::Timestamp;
 
 use super::progress::Progress;
 use crate::change::{Change, ChangeKind, Impact, Phase};
@@ -27,7 +28,7 @@ const PHASES: [Phase; 3] = [Phase::Open, Phase::Ended, Phase::Accepted];
 impl Record {
     pub fn to_message(&self) -> proto::Record {
         let incident = self.incident.clone();
-        let revision = |Revision { at, text }| proto::Revision { at_ms: at, text };
+        let revision = |Revision { at, text }| proto::Revision { at_ms: at.as_ms(), text };
         proto::Record {
             id: incident.id,
             service: incident.service,
@@ -36,9 +37,9 @@ impl Record {
             is_drift: incident.is_drift,
             is_widespread: incident.is_widespread,
             state: number(&STATES, incident.state),
-            since_ms: incident.since,
-            until_ms: incident.until,
-            found_ms: incident.found_at,
+            since_ms: incident.since.as_ms(),
+            until_ms: incident.until.map(Timestamp::as_ms),
+            found_ms: incident.found_at.as_ms(),
             environment: incident.environment,
             regions: incident.regions.into_iter().collect(),
             services: incident.services.into_iter().collect(),
@@ -61,7 +62,8 @@ impl Record {
         let proto::Record { failed_requests, added_seconds, missing_requests, is_drift, .. } =
             message;
         let root = read_node(message.root.unwrap_or_default());
-        let revision = |proto::Revision { at_ms, text }| Revision { at: at_ms, text };
+        let revision =
+            |proto::Revision { at_ms, text }| Revision { at: Timestamp::from_ms(at_ms), text };
         let incident = Incident {
             id: message.id,
             service: message.service,
@@ -71,9 +73,9 @@ impl Record {
             is_drift,
             is_widespread: message.is_widespread,
             state: value(&STATES, message.state),
-            since: message.since_ms,
-            until: message.until_ms,
-            found_at: message.found_ms,
+            since: Timestamp::from_ms(message.since_ms),
+            until: message.until_ms.map(Timestamp::from_ms),
+            found_at: Timestamp::from_ms(message.found_ms),
             environment: message.environment,
             regions: message.regions.into_iter().collect(),
             services: message.services.into_iter().collect(),
@@ -91,37 +93,49 @@ impl Record {
 impl Progress {
     pub fn to_message(&self) -> proto::Progress {
         let Progress {
-            first_ms,
-            examined_ms,
-            counted_ms,
+            examined_from,
+            examined_to,
+            counted_to,
             requests,
-            checked_ms,
+            checked_at,
             pending,
             gaps,
             problem,
         } = self.clone();
-        let gap = |Gap { region, since_ms, until_ms }| proto::Gap { region, since_ms, until_ms };
+        let gap = |Gap { region, since, until }| proto::Gap {
+            region,
+            since_ms: since.as_ms(),
+            until_ms: until.as_ms(),
+        };
+        let requests = requests.into_iter().map(|(hour, count)| (hour.as_ms(), count));
         proto::Progress {
-            first_ms,
-            examined_ms,
-            counted_ms,
-            requests_by_hour_ms: requests,
-            checked_ms,
-            pending_hours_ms: pending.into_iter().collect(),
+            first_ms: examined_from.as_ms(),
+            examined_ms: examined_to.as_ms(),
+            counted_ms: counted_to.as_ms(),
+            requests_by_hour_ms: requests.collect(),
+            checked_ms: checked_at.as_ms(),
+            pending_hours_ms: pending.into_iter().map(Timestamp::as_ms).collect(),
             gaps: gaps.into_iter().map(gap).collect(),
             problem,
         }
     }
 
     pub fn from_message(message: proto::Progress) -> Self {
-        let gap = |proto::Gap { region, since_ms, until_ms }| Gap { region, since_ms, until_ms };
+        let gap = |proto::Gap { region, since_ms, until_ms }| Gap {
+            region,
+            since: Timestamp::from_ms(since_ms),
+            until: Timestamp::from_ms(until_ms),
+        };
+        let requests = message.requests_by_hour_ms.into_iter();
         Progress {
-            first_ms: message.first_ms,
-            examined_ms: message.examined_ms,
-            counted_ms: message.counted_ms,
-            requests: message.requests_by_hour_ms,
-            checked_ms: message.checked_ms,
-            pending: message.pending_hours_ms.into_iter().collect(),
+            examined_from: Timestamp::from_ms(message.first_ms),
+            examined_to: Timestamp::from_ms(message.examined_ms),
+            counted_to: Timestamp::from_ms(message.counted_ms),
+            requests: requests
+                .map(|(hour_ms, count)| (Timestamp::from_ms(hour_ms), count))
+                .collect(),
+            checked_at: Timestamp::from_ms(message.checked_ms),
+            pending: message.pending_hours_ms.into_iter().map(Timestamp::from_ms).collect(),
             gaps: message.gaps.into_iter().map(gap).collect(),
             problem: message.problem,
         }
@@ -135,8 +149,8 @@ fn write_symptom(symptom: &Symptom) -> proto::Symptom {
         region: subject.slice.region.clone(),
         target: Some(write_target(&subject.target)),
         kind: number(&KINDS, change.kind),
-        since_ms: change.since_ms,
-        last_ms: change.last_ms,
+        since_ms: change.since.as_ms(),
+        last_ms: change.last_seen.as_ms(),
         state: number(&PHASES, change.phase),
         now: change.totals.now.to_array().into(),
         usual: change.totals.usual.to_array().into(),
@@ -145,7 +159,7 @@ fn write_symptom(symptom: &Symptom) -> proto::Symptom {
         share: symptom.share,
         path: symptom.path.iter().cloned().map(write_call).collect(),
         share_of_slice: symptom.share_of_slice,
-        found_ms: symptom.found_ms,
+        found_ms: symptom.found_at.as_ms(),
         sentence: symptom.sentence.clone(),
         retries: symptom.retries.clone(),
     }
@@ -158,14 +172,16 @@ fn read_symptom(message: proto::Symptom) -> Symptom {
         Totals::from_array(array::from_fn(|at| fields.get(at).copied().unwrap_or(0.0)))
     });
     let kind = value(&KINDS, message.kind);
-    let mut change = Change::new(kind, message.since_ms, message.last_ms, Compared { now, usual });
+    let since = Timestamp::from_ms(message.since_ms);
+    let last_seen = Timestamp::from_ms(message.last_ms);
+    let mut change = Change::new(kind, since, last_seen, Compared { now, usual });
     change.phase = value(&PHASES, message.state);
     let root = Root { target: read_target(message.root), kind: value(&KINDS, message.root_kind) };
     Symptom {
         share: message.share,
         path: message.path.into_iter().map(read_call).collect(),
         share_of_slice: message.share_of_slice,
-        found_ms: message.found_ms,
+        found_at: Timestamp::from_ms(message.found_ms),
         sentence: message.sentence,
         retries: message.retries,
         ..Symptom::new(subject, change, root)
@@ -222,6 +238,7 @@ fn value<T: Copy>(values: &[T], number: i32) -> T {
 mod tests {
     use expect_test::expect;
     use prost::Message;
+    use tributary_time::Millis;
 
     use super::*;
 
@@ -235,6 +252,7 @@ mod tests {
     /// format's number.
     #[test]
     fn a_record_and_the_progress_keep_their_bytes() {
+        let at = Timestamp::from_ms;
         let node = |name: &str, kind| Node { name: name.into(), kind };
         let target = Target::Calls {
             caller: node("a", PeerKind::Service),
@@ -242,9 +260,11 @@ mod tests {
         };
         let slice = Slice { environment: Some("c".into()), region: None };
         let subject = Subject { slice, target: Target::Service("d".into()) };
-        let totals =
-            Compared { now: Totals::uniform(2.0, 1.0, true), usual: Totals::default().lasting(3) };
-        let mut change = Change::new(ChangeKind::Traffic, 4, 5, totals);
+        let totals = Compared {
+            now: Totals::uniform(2.0, 1.0, true),
+            usual: Totals::default().lasting(Millis::from_ms(3)),
+        };
+        let mut change = Change::new(ChangeKind::Traffic, at(4), at(5), totals);
         change.phase = Phase::Accepted;
         let symptom = Symptom {
             is_drift: true,
@@ -263,16 +283,16 @@ mod tests {
             is_drift: true,
             is_widespread: true,
             state: IncidentState::Withdrawn,
-            since: 6,
-            until: Some(7),
-            found_at: 8,
+            since: at(6),
+            until: Some(at(7)),
+            found_at: at(8),
             environment: Some(String::new()),
             regions: ["l".into()].into(),
             services: ["m".into()].into(),
             calls: [["n".into(), "o".into()]].into(),
             impact: Impact { failed_requests: 9.0, added_seconds: 10.0, missing_requests: 11.0 },
             text: "p".into(),
-            revisions: vec![Revision { at: 12, text: "q".into() }],
+            revisions: vec![Revision { at: at(12), text: "q".into() }],
         };
         let alert_labels = Labels::from_pairs([("r", "s")]);
         let record = Record { incident, alert_labels, symptoms: vec![symptom] };
@@ -290,13 +310,13 @@ mod tests {
         .assert_eq(&hex(&record.to_message()));
 
         let progress = Progress {
-            first_ms: 9,
-            examined_ms: 1,
-            counted_ms: 2,
-            requests: [(3, 4.0)].into(),
-            checked_ms: 5,
-            pending: [6].into(),
-            gaps: vec![Gap { region: "a".into(), since_ms: 7, until_ms: 8 }],
+            examined_from: at(9),
+            examined_to: at(1),
+            counted_to: at(2),
+            requests: [(at(3), 4.0)].into(),
+            checked_at: at(5),
+            pending: [at(6)].into(),
+            gaps: vec![Gap { region: "a".into(), since: at(7), until: at(8) }],
             problem: "b".into(),
         };
         assert_eq!(Progress::from_message(progress.to_message()), progress);

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::progress::RECENT_MS;
+use tributary_time::{Millis, Timestamp};
+
+use super::progress::RECENT;
 use super::replay::Replay;
 use crate::detection::Gap;
 use crate::incident::Record;
-use crate::timeline::HOUR_MS;
 
 /// The share of an hour's requests below which its late requests count as few. A few spans are
 /// always late.
@@ -18,7 +19,7 @@ const MISSED_SHARE: f64 = 0.25;
 /// checks.
 const SETTLED_GROWTH: f64 = 0.01;
 /// The time after which late data is examined even if it is still growing.
-const MAX_SETTLING_MS: i64 = 10 * 60_000;
+const MAX_SETTLING: Millis = Millis::from_mins(10);
 
 /// The priority with which late data is examined. Each has a queue of its own, so that weeks of
 /// history do not delay the correction of a recent incident.
@@ -32,7 +33,7 @@ pub enum Priority {
 
 /// An hour in which the shards have more requests than were examined.
 pub(super) struct LateHour {
-    pub(super) start_ms: i64,
+    pub(super) start: Timestamp,
     pub(super) requests: f64,
     pub(super) is_few: bool,
     /// Whether the late requests are many, or were known to be missing.
@@ -44,13 +45,13 @@ pub(super) struct LateHour {
 #[derive(Default)]
 pub(super) struct Queue {
     /// The requests that have arrived late, by the start of their hour.
-    pub(super) late: BTreeMap<i64, f64>,
+    pub(super) late: BTreeMap<Timestamp, f64>,
     pub(super) replay: Option<Replay>,
     /// The late requests that the last check has found, in the hours in which they matter.
-    found: BTreeMap<i64, f64>,
+    found: BTreeMap<Timestamp, f64>,
     /// The time since which the late requests have been growing. `None` if they have settled and
     /// can be examined.
-    growing_since_ms: Option<i64>,
+    growing_since: Option<Timestamp>,
     /// Whether late requests are still arriving for hours before the recent ones.
     pub(super) is_backfilling: bool,
 }
@@ -61,35 +62,36 @@ impl Priority {
 }
 
 impl LateHour {
-    /// Compares the examined and the stored requests of the hour that begins at `start_ms`. `None`
+    /// Compares the examined and the stored requests of the hour that begins at `start`. `None`
     /// if none have arrived late.
     pub(super) fn new<'a>(
-        start_ms: i64,
+        start: Timestamp,
         examined: f64,
         stored: f64,
         mut records: impl Iterator<Item = &'a Record>,
         gaps: &[Gap],
-        now_ms: i64,
+        now: Timestamp,
     ) -> Option<Self> {
         let requests = stored - examined;
         // Examiners count with seven digits.
         if requests <= 1e-6 * stored {
             return None;
         }
-        let end_ms = start_ms + HOUR_MS;
+        let end = start + Millis::HOUR;
         let were_missed_by = |record: &Record| {
-            let since_ms = record.incident.since;
-            let shared_ms = end_ms.min(record.last_ms()) - start_ms.max(since_ms);
-            let share = shared_ms as f64 / (record.last_ms() - since_ms).max(1) as f64;
+            let since = record.incident.since;
+            let shared = end.min(record.last_seen()) - start.max(since);
+            let length = (record.last_seen() - since).max(Millis::ONE);
+            let share = shared.as_ms() as f64 / length.as_ms() as f64;
             let missing = share * record.incident.impact.missing_requests;
             missing > 0.0 && requests >= MISSED_SHARE * missing && !record.is_withdrawn()
         };
         let is_few = requests < FEW_LATE * stored;
         let matters = !is_few
-            || gaps.iter().any(|gap| gap.overlaps(start_ms, end_ms))
+            || gaps.iter().any(|gap| gap.overlaps(start, end))
             || records.any(were_missed_by);
-        let is_recent = start_ms >= now_ms - RECENT_MS;
-        Some(LateHour { start_ms, requests, is_few, matters, is_recent })
+        let is_recent = start >= now - RECENT;
+        Some(LateHour { start, requests, is_few, matters, is_recent })
     }
 
     pub(super) fn priority(&self) -> Priority {
@@ -100,32 +102,32 @@ impl LateHour {
 impl Queue {
     /// Takes the hours of this queue's priority from those that a check has found. The queue waits
     /// while any hour grows, also one of the other priority, since a replay reads beyond its hours.
-    pub(super) fn update(&mut self, priority: Priority, hours: &[LateHour], now_ms: i64) {
-        let entry = |hour: &LateHour| (hour.start_ms, hour.requests);
+    pub(super) fn update(&mut self, priority: Priority, hours: &[LateHour], now: Timestamp) {
+        let entry = |hour: &LateHour| (hour.start, hour.requests);
         let found: BTreeMap<_, _> = hours.iter().filter(|hour| hour.matters).map(entry).collect();
-        let since_ms = self.growing_since_ms.unwrap_or(now_ms);
-        let grows_before = |end_ms: i64| {
+        let since = self.growing_since.unwrap_or(now);
+        let grows_before = |end: Timestamp| {
             let [before, after] = [&self.found, &found]
-                .map(|late| late.range(..end_ms).map(|(_, requests)| requests).sum::<f64>());
-            after > (1.0 + SETTLED_GROWTH) * before && now_ms - since_ms < MAX_SETTLING_MS
+                .map(|late| late.range(..end).map(|(_, requests)| requests).sum::<f64>());
+            after > (1.0 + SETTLED_GROWTH) * before && now - since < MAX_SETTLING
         };
-        self.growing_since_ms = grows_before(i64::MAX).then_some(since_ms);
-        self.is_backfilling = self.is_growing() && grows_before(now_ms - RECENT_MS);
+        self.growing_since = grows_before(Timestamp::MAX).then_some(since);
+        self.is_backfilling = self.is_growing() && grows_before(now - RECENT);
         self.found = found;
         self.late = hours.iter().filter(|hour| hour.priority() == priority).map(entry).collect();
     }
 
     pub(super) fn is_growing(&self) -> bool {
-        self.growing_since_ms.is_some()
+        self.growing_since.is_some()
     }
 
     /// Notes that a replay has examined some late requests of an hour. Returns whether more have
     /// arrived meanwhile, which the next check finds again.
-    pub(super) fn remove(&mut self, hour_ms: i64, requests: f64) -> bool {
-        if let Some(own) = self.replay.as_mut().and_then(|replay| replay.late.get_mut(&hour_ms)) {
+    pub(super) fn remove(&mut self, hour: Timestamp, requests: f64) -> bool {
+        if let Some(own) = self.replay.as_mut().and_then(|replay| replay.late.get_mut(&hour)) {
             *own = (*own - requests).max(0.0);
         }
-        self.late.remove(&hour_ms);
-        self.found.remove(&hour_ms).is_some_and(|latest| latest > requests)
+        self.late.remove(&hour);
+        self.found.remove(&hour).is_some_and(|latest| latest > requests)
     }
 }

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::incident::{Incident, IncidentState, MAX_KEPT_SYMPTOMS, Record, Revision, Symptom};
 use crate::text;
 
 /// A record expires this long after its end.
-const RETENTION_MS: i64 = 90 * DAY_MS;
+const RETENTION: Millis = Millis::from_days(90);
 /// The number of records above which withdrawn records expire early, and then the oldest ones.
 const MAX_RECORDS: usize = 1000;
 /// The encoded size of all records above which withdrawn records expire early, and then the oldest
@@ -21,7 +21,7 @@ const MAX_ONGOING: usize = 100;
 const MAX_REVISIONS: usize = 10;
 /// The time by which the start or the end of an incident has to move to make a revision. An
 /// incident that has ended stays as it is otherwise.
-const REVISED_MS: i64 = 2 * 60_000;
+const REVISED: Millis = Millis::from_mins(2);
 /// The share by which the impact of an incident that has ended has to change to make a revision.
 const REVISED_SHARE: f64 = 0.2;
 
@@ -40,12 +40,12 @@ pub(super) struct Findings<F> {
     /// that are not among the drafts are withdrawn.
     pub(super) covers: F,
     pub(super) is_of_late_data: bool,
-    pub(super) now_ms: i64,
+    pub(super) now: Timestamp,
 }
 
 impl Ledger {
     pub(super) fn reconcile(&mut self, findings: Findings<impl Fn(&Record) -> bool>) {
-        let Findings { drafts, covers, is_of_late_data, now_ms } = findings;
+        let Findings { drafts, covers, is_of_late_data, now } = findings;
         let related = self.related(&drafts);
         let mut ids = vec![None; drafts.len()];
         let mut continued = BTreeSet::new();
@@ -62,7 +62,7 @@ impl Ledger {
         let lost: Vec<_> = lost.map(|(id, _)| id.clone()).collect();
         for (draft, id) in drafts.into_iter().zip(&mut ids) {
             match id {
-                Some(id) => self.revise(id, draft, is_of_late_data, now_ms),
+                Some(id) => self.revise(id, draft, is_of_late_data, now),
                 None => *id = self.add(draft),
             }
         }
@@ -75,18 +75,18 @@ impl Ledger {
                         .into()
                 }
             };
-            self.withdraw(&id, reason, now_ms);
+            self.withdraw(&id, reason, now);
         }
     }
 
     /// Removes old records, and those beyond the limits. Returns the time before which incidents may
     /// now lack theirs.
-    pub(super) fn expire(&mut self, now_ms: i64) -> i64 {
+    pub(super) fn expire(&mut self, now: Timestamp) -> Timestamp {
         let has_expired = |_: &String, record: &mut Record| {
-            record.incident.until.is_some_and(|until| until < now_ms - RETENTION_MS)
+            record.incident.until.is_some_and(|until| until < now - RETENTION)
         };
         self.unsaved.extend(self.records.extract_if(.., has_expired).map(|(id, _)| id));
-        self.keep_within_limits().unwrap_or(now_ms - RETENTION_MS)
+        self.keep_within_limits().unwrap_or(now - RETENTION)
     }
 
     /// The pairs of a draft's index and a record's id that may be the same incident, the likeliest
@@ -127,7 +127,7 @@ impl Ledger {
             return None;
         }
         let Incident { root, environment, since, .. } = &draft.incident;
-        let content = format!("{root:?} {environment:?} {since}");
+        let content = format!("{root:?} {environment:?} {}", since.as_ms());
         let ids =
             (0..).map(|seed| format!("{:010x}", xxh3_64_with_seed(content.as_bytes(), seed) >> 24));
         let id = ids.into_iter().find(|id| !self.records.contains_key(id))?;
@@ -137,7 +137,7 @@ impl Ledger {
         Some(id)
     }
 
-    fn revise(&mut self, id: &str, mut draft: Record, is_of_late_data: bool, now_ms: i64) {
+    fn revise(&mut self, id: &str, mut draft: Record, is_of_late_data: bool, now: Timestamp) {
         let Some(record) = self.records.get_mut(id) else { return };
         let old = &mut record.incident;
         let new = &mut draft.incident;
@@ -157,7 +157,7 @@ impl Ledger {
         new.revisions.clone_from(&old.revisions);
         if !corrections.is_empty() {
             let reason = if is_of_late_data { "Data has arrived late. " } else { "" };
-            add_revision(new, format!("{reason}{}", corrections.join(" ")), now_ms);
+            add_revision(new, format!("{reason}{}", corrections.join(" ")), now);
         }
         draft.alert_labels.clone_from(&record.alert_labels);
         if *record != draft {
@@ -166,18 +166,18 @@ impl Ledger {
         }
     }
 
-    fn withdraw(&mut self, id: &str, reason: String, now_ms: i64) {
+    fn withdraw(&mut self, id: &str, reason: String, now: Timestamp) {
         let Some(record) = self.records.get_mut(id) else { return };
         record.incident.state = IncidentState::Withdrawn;
-        record.incident.until = record.incident.until.or(Some(record.last_ms()));
-        add_revision(&mut record.incident, reason, now_ms);
+        record.incident.until = record.incident.until.or(Some(record.last_seen()));
+        add_revision(&mut record.incident, reason, now);
         self.unsaved.insert(id.into());
     }
 
     /// Evicts ended records until their number and size are within the limits. Returns the latest
     /// end of an evicted incident that was not withdrawn.
-    fn keep_within_limits(&mut self) -> Option<i64> {
-        let mut removed_ms = None;
+    fn keep_within_limits(&mut self) -> Option<Timestamp> {
+        let mut removed_to = None;
         let size = |record: &Record| record.to_message().encoded_len();
         let mut bytes: usize = self.records.values().map(size).sum();
         while self.records.len() > MAX_RECORDS || bytes > MAX_BYTES {
@@ -185,13 +185,13 @@ impl Ledger {
             let first =
                 ended.min_by_key(|(_, record)| (!record.is_withdrawn(), record.incident.until));
             let Some((id, record)) = first else { break };
-            removed_ms = if record.is_withdrawn() { None } else { record.incident.until };
+            removed_to = if record.is_withdrawn() { None } else { record.incident.until };
             bytes -= size(record);
             let id = id.clone();
             self.records.remove(&id);
             self.unsaved.insert(id);
         }
-        removed_ms
+        removed_to
     }
 }
 
@@ -203,13 +203,13 @@ fn may_be_same(draft: &Record, record: &Record) -> bool {
         && environments.is_none_or(|(own, other)| own == other)
         && other.until.is_none_or(|until| own.since < until)
         && own.until.is_none_or(|until| other.since < until)
-        && own.since < record.last_ms()
+        && own.since < record.last_seen()
 }
 
 fn is_same_change(own: &Symptom, other: &Symptom) -> bool {
     own.change.kind == other.change.kind
-        && own.change.since_ms < other.change.last_ms
-        && other.change.since_ms < own.change.last_ms
+        && own.change.since < other.change.last_seen
+        && other.change.since < own.change.last_seen
         && own.subject.target == other.subject.target
 }
 
@@ -232,10 +232,9 @@ fn corrections(old: &Incident, new: &Incident) -> Vec<String> {
         ));
     }
     let ends = if old.state == IncidentState::Withdrawn { None } else { old.until.zip(new.until) };
-    for (what, times_ms) in [("start", Some((old.since, new.since))), ("end", ends)] {
-        if let Some((old_ms, new_ms)) = times_ms.filter(|(old, new)| (old - new).abs() > REVISED_MS)
-        {
-            let [old, new] = [old_ms, new_ms].map(text::time_of_day);
+    for (what, times) in [("start", Some((old.since, new.since))), ("end", ends)] {
+        if let Some((old, new)) = times.filter(|(old, new)| old.abs_diff(*new) > REVISED) {
+            let [old, new] = [old, new].map(text::time_of_day);
             sentences.push(format!("The {what} moved from {old} to {new}."));
         }
     }
@@ -247,7 +246,7 @@ fn corrections(old: &Incident, new: &Incident) -> Vec<String> {
     sentences
 }
 
-fn add_revision(incident: &mut Incident, text: String, at: i64) {
+fn add_revision(incident: &mut Incident, text: String, at: Timestamp) {
     if incident.revisions.len() == MAX_REVISIONS {
         incident.revisions.remove(0);
     }
@@ -261,17 +260,18 @@ mod tests {
 
     /// Adds incidents that last for a millisecond each, or go on.
     fn ledger_with(count: i64, state: IncidentState, text_bytes: usize) -> Ledger {
-        let draft = |since: i64| {
+        let draft = |since: Timestamp| {
             let mut record = Record::from_message(proto::Record::default());
-            let until = (state != IncidentState::Ongoing).then_some(since + 1);
+            let until = (state != IncidentState::Ongoing).then_some(since + Millis::ONE);
             let text = "x".repeat(text_bytes);
             record.incident = Incident { state, since, until, text, ..record.incident };
             record
         };
-        let drafts = (0..count).map(draft).collect();
+        let drafts = (0..count).map(Timestamp::from_ms).map(draft).collect();
         let mut ledger = Ledger::default();
         let covers = Record::is_ongoing;
-        ledger.reconcile(Findings { drafts, covers, is_of_late_data: false, now_ms: count });
+        let now = Timestamp::from_ms(count);
+        ledger.reconcile(Findings { drafts, covers, is_of_late_data: false, now });
         ledger
     }
 
@@ -279,7 +279,7 @@ mod tests {
     fn the_oldest_records_are_evicted_and_the_ledger_says_up_to_when() {
         for (count, text_bytes, kept) in [(1200, 10, 1000), (50, 100_000, 41)] {
             let mut ledger = ledger_with(count, IncidentState::Ended, text_bytes);
-            assert_eq!(ledger.expire(count), count - kept);
+            assert_eq!(ledger.expire(Timestamp::from_ms(count)).as_ms(), count - kept);
             assert_eq!(ledger.records.len(), kept as usize);
         }
         assert_eq!(ledger_with(150, IncidentState::Ongoing, 10).records.len(), 100);

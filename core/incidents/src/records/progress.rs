@@ -3,18 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 use ts_rs::TS;
 
 use crate::detection::Gap;
 use crate::reader::Period;
-use crate::timeline::HOUR_MS;
 
 /// Data that arrives more than this late is not examined.
-pub(super) const HISTORY_MS: i64 = 16 * DAY_MS;
+pub(super) const HISTORY: Millis = Millis::from_days(16);
 /// The time before the present in which an hour counts as recent. Only the late data of an hour
 /// that began within it can be urgent.
-pub(super) const RECENT_MS: i64 = 3 * HOUR_MS;
+pub(super) const RECENT: Millis = Millis::from_hours(3);
 /// Beyond this number, the oldest gaps are forgotten.
 const MAX_GAPS: usize = 200;
 
@@ -23,18 +22,18 @@ const MAX_GAPS: usize = 200;
 pub struct Progress {
     /// The time from which on incidents are known. Earlier data was not examined, or its records
     /// have expired.
-    pub(super) first_ms: i64,
-    /// The end of the latest step that was examined. It is 0 before the first.
-    pub examined_ms: i64,
+    pub(super) examined_from: Timestamp,
+    /// The end of the latest step that was examined. It is the epoch before the first.
+    pub examined_to: Timestamp,
     /// The time up to which the examined requests have been added to `requests`.
-    pub(super) counted_ms: i64,
+    pub(super) counted_to: Timestamp,
     /// The number of requests that were examined, by the start of their hour. If the shards have
     /// more, the difference has arrived late.
-    pub(super) requests: BTreeMap<i64, f64>,
+    pub(super) requests: BTreeMap<Timestamp, f64>,
     /// When `requests` was last compared with the shards.
-    pub(super) checked_ms: i64,
+    pub(super) checked_at: Timestamp,
     /// The starts of the hours that have to be examined again.
-    pub(super) pending: BTreeSet<i64>,
+    pub(super) pending: BTreeSet<Timestamp>,
     pub(super) gaps: Vec<Gap>,
     /// Why incidents may go unnoticed. It is empty if there is no reason.
     pub problem: String,
@@ -67,14 +66,15 @@ impl Progress {
     pub fn examination(&self, period: Period) -> Examination {
         let hours: Vec<_> = self.pending.iter().copied().collect();
         let pending = hours
-            .chunk_by(|hour_ms, next_ms| hour_ms + HOUR_MS == *next_ms)
-            .map(|chunk| [chunk[0], self.examined_ms.min(chunk[chunk.len() - 1] + HOUR_MS)]);
-        let gaps = self.gaps.iter().filter(|gap| gap.overlaps(period.start_ms, period.end_ms));
+            .chunk_by(|hour, next| *hour + Millis::HOUR == *next)
+            .map(|chunk| [chunk[0], self.examined_to.min(chunk[chunk.len() - 1] + Millis::HOUR)]);
+        let gaps = self.gaps.iter().filter(|gap| gap.overlaps(period.start, period.end));
+        let if_set = |time: Timestamp| (time > Timestamp::EPOCH).then_some(time.as_ms());
         Examination {
-            examined_from: self.first_ms,
-            examined_to: (self.examined_ms > 0).then_some(self.examined_ms),
-            checked_at: (self.checked_ms > 0).then_some(self.checked_ms),
-            pending: pending.collect(),
+            examined_from: self.examined_from.as_ms(),
+            examined_to: if_set(self.examined_to),
+            checked_at: if_set(self.checked_at),
+            pending: pending.map(|ends| ends.map(Timestamp::as_ms)).collect(),
             missing_data: gaps.cloned().collect(),
             problem: (!self.problem.is_empty()).then(|| self.problem.clone()),
         }
@@ -82,10 +82,11 @@ impl Progress {
 
     pub(super) fn add_gap(&mut self, new: Gap) {
         let continues = |gap: &&mut Gap| {
-            gap.region == new.region && gap.overlaps(new.since_ms - 1, new.until_ms + 1)
+            gap.region == new.region
+                && gap.overlaps(new.since - Millis::ONE, new.until + Millis::ONE)
         };
         match self.gaps.iter_mut().rfind(continues) {
-            Some(gap) => gap.until_ms = gap.until_ms.max(new.until_ms),
+            Some(gap) => gap.until = gap.until.max(new.until),
             None => self.gaps.push(new),
         }
         if self.gaps.len() > MAX_GAPS {
@@ -94,19 +95,13 @@ impl Progress {
     }
 
     /// Adds the requests of some steps, by their starts. Those that are counted already are ignored.
-    pub(super) fn count(&mut self, steps: BTreeMap<i64, f64>, until_ms: i64) {
-        for (start_ms, requests) in
-            steps.range(self.counted_ms..).filter(|(_, count)| **count > 0.0)
-        {
-            *self.requests.entry(start_of_hour(*start_ms)).or_default() += requests;
+    pub(super) fn count(&mut self, steps: BTreeMap<Timestamp, f64>, until: Timestamp) {
+        for (start, requests) in steps.range(self.counted_to..).filter(|(_, count)| **count > 0.0) {
+            *self.requests.entry(start.floor(Millis::HOUR)).or_default() += requests;
         }
-        self.counted_ms = self.counted_ms.max(until_ms);
-        let oldest_ms = start_of_hour(self.counted_ms - HISTORY_MS);
-        self.requests.retain(|hour_ms, _| *hour_ms >= oldest_ms);
-        self.gaps.retain(|gap| gap.until_ms >= oldest_ms);
+        self.counted_to = self.counted_to.max(until);
+        let oldest = (self.counted_to - HISTORY).floor(Millis::HOUR);
+        self.requests.retain(|hour, _| *hour >= oldest);
+        self.gaps.retain(|gap| gap.until >= oldest);
     }
-}
-
-pub(super) fn start_of_hour(time_ms: i64) -> i64 {
-    time_ms.div_euclid(HOUR_MS) * HOUR_MS
 }

@@ -3,30 +3,31 @@
 
 use tributary_model::Labels;
 use tributary_query::source::SourceError;
+use tributary_time::{Millis, Timestamp};
 
 use super::late::{LateHour, Priority, Queue};
 use super::ledger::{Findings, Ledger};
-use super::progress::{HISTORY_MS, Progress, RECENT_MS, start_of_hour};
+use super::progress::{HISTORY, Progress, RECENT};
 use super::replay::Replay;
 use crate::aggregates::Aggregates;
-use crate::detection::{Examiner, Gap, MAX_DELAY_MS, Surroundings, WARM_UP_MS};
+use crate::detection::{Examiner, Gap, MAX_DELAY, Surroundings, WARM_UP};
 use crate::incident::Record;
 use crate::reader::Period;
-use crate::timeline::HOUR_MS;
+use crate::timeline::every;
 
 /// A new examiner catches up by at most this time. A replay examines the rest, so that the present
 /// does not wait.
-const MAX_CATCH_UP_MS: i64 = HOUR_MS;
+const MAX_CATCH_UP: Millis = Millis::HOUR;
 /// If nothing was examined for this long, the cores were down, and spans may be lost.
-const DOWNTIME_MS: i64 = 2 * 60_000;
+const DOWNTIME: Millis = Millis::from_mins(2);
 /// A replay that comes this close to the present goes on to it, and replaces the live examiner.
 /// That examiner keeps an incident for less than this time after its end.
-const HANDOVER_MS: i64 = HOUR_MS / 2;
+const HANDOVER: Millis = Millis::from_mins(30);
 /// A recent hour with few late spans is examined again only at this interval.
-const FEW_LATE_INTERVAL_MS: i64 = 15 * 60_000;
+const FEW_LATE_INTERVAL: Millis = Millis::from_mins(15);
 
 // The live examiner has to read again whatever arrives without changing the history's revision.
-const _: () = assert!(tributary_store::LATE_BATCH_MS < MAX_DELAY_MS);
+const _: () = assert!(tributary_store::LATE_BATCH.as_ms() < MAX_DELAY.as_ms());
 
 /// Finds the incidents of one tenant, in the present and in late data, and keeps their records.
 pub struct Watcher {
@@ -38,7 +39,7 @@ pub struct Watcher {
     /// By priority, the revision of the history in which the last check has found nothing late.
     examined_revisions: [Option<u64>; 2],
     /// When a replay of recent hours has ended last.
-    replayed_ms: i64,
+    replayed_at: Timestamp,
     max_points: usize,
     max_bytes: usize,
 }
@@ -46,8 +47,8 @@ pub struct Watcher {
 /// The data that can be examined now.
 #[derive(Clone, Debug, Default)]
 pub struct Present {
-    /// The end of the latest step. It is a multiple of [`STEP_MS`](crate::STEP_MS).
-    pub end_ms: i64,
+    /// The end of the latest step. It is a multiple of [`STEP`](crate::STEP).
+    pub end: Timestamp,
     /// The regions whose data ends earlier.
     pub gaps: Vec<Gap>,
 }
@@ -63,7 +64,7 @@ impl Watcher {
             live: None,
             queues: Default::default(),
             examined_revisions: [None; 2],
-            replayed_ms: 0,
+            replayed_at: Timestamp::EPOCH,
             max_points,
             max_bytes: usize::MAX,
         }
@@ -97,9 +98,8 @@ impl Watcher {
     }
 
     pub fn has_reached(&self, present: &Present) -> bool {
-        let position_ms = self.live.as_ref().map(|live| live.position_ms);
-        position_ms
-            .is_some_and(|ms| (present.end_ms..=present.end_ms + MAX_CATCH_UP_MS).contains(&ms))
+        let reached = present.end..=present.end + MAX_CATCH_UP;
+        self.live.as_ref().is_some_and(|live| reached.contains(&live.position))
     }
 
     /// Examines the next steps towards the present.
@@ -112,50 +112,49 @@ impl Watcher {
             self.progress.add_gap(gap.clone());
         }
         // The clock may have been set.
-        let reachable = present.end_ms - MAX_CATCH_UP_MS - 2 * WARM_UP_MS..present.end_ms;
-        if self.live.as_ref().is_none_or(|live| !reachable.contains(&live.position_ms)) {
-            self.begin(present.end_ms);
+        let reachable = present.end - MAX_CATCH_UP - 2 * WARM_UP..present.end;
+        if self.live.as_ref().is_none_or(|live| !reachable.contains(&live.position)) {
+            self.begin(present.end);
         }
         let Watcher { ledger, progress, live: Some(live), .. } = self else { return Ok(()) };
-        let present_ms = present.end_ms;
         let around = Surroundings {
             aggregates,
-            present_ms,
+            present: present.end,
             gaps: &progress.gaps,
             records: &ledger.records,
             max_bytes: self.max_bytes,
             live: None,
         };
         live.examine_block(around).await?;
-        let now_ms = live.position_ms;
-        if now_ms <= progress.counted_ms {
+        let now = live.position;
+        if now <= progress.counted_to {
             return Ok(());
         }
-        let counted_ms = now_ms.min(present_ms - MAX_DELAY_MS);
-        progress.count(live.take_requests(counted_ms), counted_ms);
-        progress.examined_ms = now_ms;
+        let counted_to = now.min(present.end - MAX_DELAY);
+        progress.count(live.take_requests(counted_to), counted_to);
+        progress.examined_to = now;
         progress.problem = live.problem().unwrap_or_default().into();
         let drafts = live.take_drafts().into_iter().map(|(draft, _)| draft).collect();
         ledger.reconcile(Findings {
             drafts,
             covers: Record::is_ongoing,
             is_of_late_data: false,
-            now_ms,
+            now,
         });
-        progress.first_ms = progress.first_ms.max(ledger.expire(now_ms));
+        progress.examined_from = progress.examined_from.max(ledger.expire(now));
         Ok(())
     }
 
     /// Skips both checks of the history if they have already found nothing late in this revision of
     /// it. Returns whether they can be skipped. After an unknown revision, both have to run again.
-    pub fn confirm_history(&mut self, revision: Option<u64>, now_ms: i64) -> bool {
+    pub fn confirm_history(&mut self, revision: Option<u64>, now: Timestamp) -> bool {
         if revision.is_none() {
             self.examined_revisions = [None; 2];
             return false;
         }
         let is_examined = self.examined_revisions == [revision; 2];
         if is_examined {
-            self.progress.checked_ms = now_ms;
+            self.progress.checked_at = now;
         }
         is_examined
     }
@@ -167,37 +166,38 @@ impl Watcher {
         aggregates: &dyn Aggregates,
         priority: Priority,
         revision: Option<u64>,
-        now_ms: i64,
+        now: Timestamp,
     ) -> Result<(), SourceError> {
-        let counted_ms = self.progress.counted_ms;
-        let hour_ms = start_of_hour(counted_ms);
-        let length_ms = if priority == Priority::Urgent { RECENT_MS } else { HISTORY_MS };
-        let start_ms = hour_ms - length_ms;
-        let mut counts = aggregates.requests(Period { start_ms, end_ms: hour_ms }, HOUR_MS).await?;
-        counts.resize((length_ms / HOUR_MS) as usize, 0.0);
-        if counted_ms > hour_ms {
-            let last = Period { start_ms: hour_ms, end_ms: counted_ms };
-            counts.extend(aggregates.requests(last, last.length_ms()).await?);
+        let counted_to = self.progress.counted_to;
+        let last_hour = counted_to.floor(Millis::HOUR);
+        let length = if priority == Priority::Urgent { RECENT } else { HISTORY };
+        let start = last_hour - length;
+        let mut counts =
+            aggregates.requests(Period { start, end: last_hour }, Millis::HOUR).await?;
+        counts.resize((length / Millis::HOUR) as usize, 0.0);
+        if counted_to > last_hour {
+            let last = Period { start: last_hour, end: counted_to };
+            counts.extend(aggregates.requests(last, last.length()).await?);
         }
-        let waits_for_more = now_ms - self.replayed_ms < FEW_LATE_INTERVAL_MS;
+        let waits_for_more = now - self.replayed_at < FEW_LATE_INTERVAL;
         let mut late = Vec::new();
-        for (hour_ms, stored) in (start_ms..).step_by(HOUR_MS as usize).zip(counts) {
+        for (hour, stored) in every(Millis::HOUR, start..Timestamp::MAX).zip(counts) {
             // Data that was deleted or has expired revises nothing.
-            let examined = self.progress.requests.get_mut(&hour_ms).map_or(0.0, |examined| {
+            let examined = self.progress.requests.get_mut(&hour).map_or(0.0, |examined| {
                 *examined = examined.min(stored);
                 *examined
             });
             let gaps = &self.progress.gaps;
-            late.extend(LateHour::new(hour_ms, examined, stored, self.records(), gaps, now_ms));
+            late.extend(LateHour::new(hour, examined, stored, self.records(), gaps, now));
         }
         self.examined_revisions[priority as usize] = revision.filter(|_| late.is_empty());
         let pending = &mut self.progress.pending;
-        pending.retain(|pending_ms| (hour_ms - HISTORY_MS..start_ms).contains(pending_ms));
-        pending.extend(late.iter().filter(|hour| hour.matters).map(|hour| hour.start_ms));
+        pending.retain(|hour| (last_hour - HISTORY..start).contains(hour));
+        pending.extend(late.iter().filter(|hour| hour.matters).map(|hour| hour.start));
         late.retain(|hour| !(hour.is_few && hour.is_recent && waits_for_more));
-        self.queues[priority as usize].update(priority, &late, now_ms);
+        self.queues[priority as usize].update(priority, &late, now);
         if priority == Priority::Background {
-            self.progress.checked_ms = now_ms;
+            self.progress.checked_at = now;
         }
         Ok(())
     }
@@ -223,37 +223,36 @@ impl Watcher {
     ) -> Result<(), SourceError> {
         let Watcher { ledger, progress, queues, max_points, .. } = self;
         let Queue { late, replay, .. } = &mut queues[priority as usize];
-        let present_ms = progress.examined_ms;
+        let present = progress.examined_to;
         if replay.is_none() {
-            *replay = Replay::begin(late, &ledger.records, present_ms, *max_points);
+            *replay = Replay::begin(late, &ledger.records, present, *max_points);
         }
         let Some(running) = replay else { return Ok(()) };
         let around = Surroundings {
             aggregates,
-            present_ms,
+            present,
             gaps: &progress.gaps,
             records: &ledger.records,
             max_bytes: self.max_bytes,
             live: self.live.as_ref(),
         };
         running.examiner.examine_block(around).await?;
-        running.examiner.take_requests(progress.counted_ms);
-        let position_ms = running.examiner.position_ms;
+        running.examiner.take_requests(progress.counted_to);
+        let position = running.examiner.position;
         let (finished, held): (Vec<_>, Vec<_>) =
             running.examiner.take_drafts().into_iter().partition(|(_, is_final)| *is_final);
         running
             .drafts
             .extend(finished.into_iter().map(|(draft, _)| draft).filter(Replay::has_found));
         let held: Vec<_> = held.into_iter().map(|(draft, _)| draft).collect();
-        let goes_on =
-            |record: &Record| record.incident.until.is_none_or(|until| until > position_ms);
+        let goes_on = |record: &Record| record.incident.until.is_none_or(|until| until > position);
         let is_undecided = held
             .iter()
             .chain(ledger.records.values())
             .any(|record| running.covers(record) && goes_on(record));
-        let has_ended = (running.covered.end_ms..present_ms - HANDOVER_MS).contains(&position_ms)
-            && !is_undecided;
-        if let Some(ended) = replay.take_if(|_| has_ended || position_ms == present_ms) {
+        let has_ended =
+            (running.covered.end..present - HANDOVER).contains(&position) && !is_undecided;
+        if let Some(ended) = replay.take_if(|_| has_ended || position == present) {
             self.finish(ended, held);
         }
         Ok(())
@@ -266,26 +265,25 @@ impl Watcher {
         examiners.map(Examiner::heap_bytes).sum()
     }
 
-    fn begin(&mut self, present_ms: i64) {
-        let Progress { examined_ms, counted_ms, .. } = self.progress;
-        let latest_ms = present_ms - MAX_DELAY_MS;
-        let mut from_ms = latest_ms;
+    fn begin(&mut self, present: Timestamp) {
+        let Progress { examined_to, counted_to, .. } = self.progress;
+        let latest = present - MAX_DELAY;
+        let mut from = latest;
         if self.progress.has_data() {
-            from_ms = counted_ms.clamp(present_ms - MAX_CATCH_UP_MS, latest_ms);
-            if present_ms - examined_ms > DOWNTIME_MS {
-                let gap =
-                    Gap { region: String::new(), since_ms: examined_ms, until_ms: present_ms };
+            from = counted_to.clamp(present - MAX_CATCH_UP, latest);
+            if present - examined_to > DOWNTIME {
+                let gap = Gap { region: String::new(), since: examined_to, until: present };
                 self.progress.add_gap(gap);
             }
         }
-        if present_ms - examined_ms > HISTORY_MS {
-            self.progress.first_ms = present_ms - HISTORY_MS;
+        if present - examined_to > HISTORY {
+            self.progress.examined_from = present - HISTORY;
         }
-        self.progress.counted_ms = from_ms;
-        let lately = Period { start_ms: from_ms - WARM_UP_MS, end_ms: i64::MAX };
+        self.progress.counted_to = from;
+        let lately = Period { start: from - WARM_UP, end: Timestamp::MAX };
         let earlier =
             self.records().filter(|record| !record.is_withdrawn() && record.overlaps(lately));
-        self.live = Some(Examiner::new(from_ms, earlier, self.max_points));
+        self.live = Some(Examiner::new(from, earlier, self.max_points));
         for queue in &mut self.queues {
             queue.replay = None;
         }
@@ -295,27 +293,27 @@ impl Watcher {
     /// Stores the findings of a replay that has ended. If it has reached the present, its examiner
     /// becomes the live one. `held` are the incidents that this examiner has not finished with.
     fn finish(&mut self, mut replay: Replay, held: Vec<Record>) {
-        let now_ms = self.progress.examined_ms;
-        let takes_over = replay.examiner.position_ms == now_ms;
+        let now = self.progress.examined_to;
+        let takes_over = replay.examiner.position == now;
         if takes_over {
-            replay.covered.end_ms = i64::MAX;
-            self.replayed_ms = now_ms;
+            replay.covered.end = Timestamp::MAX;
+            self.replayed_at = now;
         }
         let mut drafts = std::mem::take(&mut replay.drafts);
         drafts.extend(held.into_iter().filter(|draft| takes_over || Replay::has_found(draft)));
-        drafts.retain(|draft| draft.incident.since < replay.covered.end_ms);
+        drafts.retain(|draft| draft.incident.since < replay.covered.end);
         let covers = |record: &Record| replay.covers(record);
-        self.ledger.reconcile(Findings { drafts, covers, is_of_late_data: true, now_ms });
+        self.ledger.reconcile(Findings { drafts, covers, is_of_late_data: true, now });
         // The other replay may have read these hours before their data came, and would undo a
         // correction.
         for queue in &mut self.queues {
             queue.replay.take_if(|other| other.has_read(replay.covered));
         }
-        for (hour_ms, requests) in &replay.late {
-            *self.progress.requests.entry(*hour_ms).or_default() += requests;
-            let have_more = self.queues.each_mut().map(|queue| queue.remove(*hour_ms, *requests));
+        for (hour, requests) in &replay.late {
+            *self.progress.requests.entry(*hour).or_default() += requests;
+            let have_more = self.queues.each_mut().map(|queue| queue.remove(*hour, *requests));
             if !have_more.contains(&true) {
-                self.progress.pending.remove(hour_ms);
+                self.progress.pending.remove(hour);
             }
         }
         if takes_over {

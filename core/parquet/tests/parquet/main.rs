@@ -3,11 +3,9 @@
 mod world;
 
 use tributary_model::{Delta, Family, Group, Layout, SPAN_WEIGHT, StatusCode};
-use tributary_runtime::DAY_MS;
+use tributary_time::Millis;
 
-use crate::world::{World, calls, group, span};
-
-const MINUTE_MS: i64 = 60_000;
+use crate::world::{World, calls, group, midnight, span};
 
 #[tokio::test(start_paused = true)]
 async fn a_row_has_the_weighted_spans_of_one_group_and_minute() {
@@ -26,13 +24,13 @@ async fn a_row_has_the_weighted_spans_of_one_group_and_minute() {
     let instance = Group { family: Family::Instances, ..group("cart") };
     world
         .send([
-            (cart.clone(), DAY_MS - 50_000, span(1_000_000_000)),
-            (cart.clone(), DAY_MS - 10_000, span(200_000_000_000_000)),
+            (cart.clone(), midnight(1) - Millis::from_secs(50), span(1_000_000_000)),
+            (cart.clone(), midnight(1) - Millis::from_secs(10), span(200_000_000_000_000)),
             // The window that ends at midnight belongs to the last minute of the day before.
-            (cart.clone(), DAY_MS, sampled),
-            (cart, DAY_MS + 10_000, span(0)),
-            (tokens, MINUTE_MS, token_delta),
-            (instance, MINUTE_MS, span(1)),
+            (cart.clone(), midnight(1), sampled),
+            (cart, midnight(1) + Millis::from_secs(10), span(0)),
+            (tokens, midnight(0) + Millis::MINUTE, token_delta),
+            (instance, midnight(0) + Millis::MINUTE, span(1)),
         ])
         .await;
     world.update().await;
@@ -62,7 +60,7 @@ async fn a_delete_changes_or_removes_the_file_of_a_day() {
     world.send_at_noon("cart", [0, 1, 2]).await;
     world.send_at_noon("shop", [1]).await;
     world.update().await;
-    world.delete("cart", 0, 2 * DAY_MS).await;
+    world.delete("cart", midnight(0), midnight(2)).await;
     assert_eq!(world.update().await, 1);
     assert_eq!(world.calls_by_day().await, calls([("1970-01-02", 1.0), ("1970-01-03", 1.0)]));
     // A checkpoint moves the deleted spans, and changes nothing.
@@ -76,7 +74,7 @@ async fn a_day_is_written_again_when_as_many_spans_arrive_as_were_deleted() {
     let mut world = World::start().await;
     world.send_at_noon("cart", [0]).await;
     world.update().await;
-    world.delete("cart", 0, DAY_MS).await;
+    world.delete("cart", midnight(0), midnight(1)).await;
     world.send_at_noon("shop", [0]).await;
     world.update().await;
     assert!(world.rows("1970-01-01").await[0].to_string().contains("shop"));
@@ -100,7 +98,8 @@ async fn a_day_with_several_row_groups_has_each_row_once() {
     let mut world = World::start().await;
     let services = (0..20).map(|number| group(&format!("{number:01000}")));
     for group in services {
-        world.send((1..=1440).map(|minute| (group.clone(), minute * MINUTE_MS, span(1)))).await;
+        let ends = (1..=1440).map(|minute| midnight(0) + Millis::from_mins(minute));
+        world.send(ends.map(|end| (group.clone(), end, span(1)))).await;
     }
     world.update().await;
     assert_eq!(world.row_groups("1970-01-01").await, 2);

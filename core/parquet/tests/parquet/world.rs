@@ -16,12 +16,12 @@ use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Naming, Tena
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
-use tributary_runtime::DAY_MS;
 use tributary_runtime::testing::ManualClock;
 use tributary_store::{
     DeleteId, DeleteRequest, MatchOp, Matcher, RetentionCutoffs, SetRetention, StoreHandle,
     TimeRange,
 };
+use tributary_time::{Millis, Timestamp};
 
 const EVERY: Duration = Duration::from_secs(10);
 const SHARD: ShardId = ShardId(0);
@@ -52,7 +52,7 @@ impl World {
             tributary_parquet::Options { bucket: bucket.clone(), is_folder: false, every: EVERY };
         let mut options = Options { table: Some(table), ..Options::default() };
         options.member.shards = 1;
-        let clock = Arc::new(ManualClock::at_ms(40 * DAY_MS));
+        let clock = Arc::new(ManualClock::at(midnight(40)));
         let environment = Environment::new(disk.clone(), clock);
         let core = Core::start(environment, options).await.expect("succeeds");
         World { core, disk, bucket, batches, files_written: 0 }
@@ -70,16 +70,19 @@ impl World {
     }
 
     /// Sends deltas, each with the end of its window.
-    pub(crate) async fn send(&mut self, deltas: impl IntoIterator<Item = (Group, i64, Delta)>) {
+    pub(crate) async fn send(
+        &mut self,
+        deltas: impl IntoIterator<Item = (Group, Timestamp, Delta)>,
+    ) {
         let tenant = Tenant::default();
         let layout = Layout::default();
         let mut content = DeltaSet::default();
         let groups = &mut content.tenant(&tenant).layout(layout.id(), &layout).groups;
-        for (group, end_ms, delta) in deltas {
+        for (group, end, delta) in deltas {
             let group_content = groups
                 .entry(group.id(&tenant))
                 .or_insert(GroupContent { group, windows: BTreeMap::new() });
-            group_content.windows.insert(WindowEnd(end_ms), delta);
+            group_content.windows.insert(WindowEnd::at(end), delta);
         }
         let content = content.with_aggregates();
         self.batches += 1;
@@ -88,7 +91,7 @@ impl World {
             shard: SHARD,
             seq: Seq(self.batches),
             digest: Digest(content.digest()),
-            watermark_ms: 40 * DAY_MS,
+            watermark_ms: midnight(40).as_ms(),
             payload: content.encode().into(),
         });
         assert_eq!(self.store().propose(SHARD, batch).await, Ok(Ack::Applied));
@@ -99,11 +102,11 @@ impl World {
         service: &str,
         days: impl IntoIterator<Item = i64>,
     ) {
-        self.send(days.into_iter().map(|day| (group(service), day * DAY_MS + DAY_MS / 2, span(1))))
-            .await;
+        let noon = |day| midnight(day) + Millis::from_hours(12);
+        self.send(days.into_iter().map(|day| (group(service), noon(day), span(1)))).await;
     }
 
-    pub(crate) async fn delete(&self, service: &str, from_ms: i64, to_ms: i64) {
+    pub(crate) async fn delete(&self, service: &str, from: Timestamp, to: Timestamp) {
         let matchers =
             vec![Matcher::new("service_name", MatchOp::Equal, service).expect("succeeds")];
         let request = DeleteRequest {
@@ -112,16 +115,16 @@ impl World {
             groups: Some(matchers.clone()),
             naming: Naming::default(),
             series: matchers,
-            range: TimeRange { from_ms, to_ms },
+            range: TimeRange { from, to },
         };
         self.store().delete(request).await.expect("succeeds");
     }
 
     /// Sets the first day that is retained at full resolution, by the minute and by the hour.
     pub(crate) async fn retain_days(&self, raw: i64, minutes: i64, hours: i64) {
-        let [raw_ms, minutes_ms, hours_ms] = [raw, minutes, hours].map(|day| day * DAY_MS);
+        let [raw, minutes, hours] = [raw, minutes, hours].map(midnight);
         let cutoffs =
-            RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms: 0, samples_ms: 0 };
+            RetentionCutoffs { raw, minutes, hours, exemplars: midnight(0), samples: midnight(0) };
         let command = SetRetention { tenant: Tenant::default().to_string(), cutoffs };
         assert_eq!(self.store().propose(SHARD, command).await, Ok(Ack::Applied));
     }
@@ -165,6 +168,11 @@ impl World {
     fn store(&self) -> &StoreHandle {
         self.core.handle().cluster.store()
     }
+}
+
+/// The start of a day, counted from the epoch.
+pub(crate) fn midnight(day: i64) -> Timestamp {
+    Timestamp::EPOCH + Millis::from_days(day)
 }
 
 pub(crate) fn group(service: &str) -> Group {

@@ -16,9 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use tributary_model::{Exemplar, Labels, Naming, PEER, PEER_KIND, PeerKind, SpanKind, Tenant};
+use tributary_time::Timestamp;
 
 use self::search::{Search, any_of};
-use crate::source::{ExemplarSet, SeriesExemplars, SourceError, SpanSource, TimeMs};
+use crate::source::{ExemplarSet, SeriesExemplars, SourceError, SpanSource};
 
 /// The name of the callee of an overflow group, which has no peer.
 const OTHER: &str = "other";
@@ -45,7 +46,7 @@ impl Callees {
         source: &dyn SpanSource,
         tenant: &Tenant,
         naming: &Naming,
-        range: Range<TimeMs>,
+        range: Range<Timestamp>,
     ) -> Result<Self, SourceError> {
         let mut callees = Callees::default();
         let search = Search { source, tenant, naming };
@@ -64,7 +65,7 @@ impl Callees {
         source: &dyn SpanSource,
         tenant: &Tenant,
         naming: &Naming,
-        range: Range<TimeMs>,
+        range: Range<Timestamp>,
         addresses: BTreeSet<&str>,
     ) -> Result<(), SourceError> {
         let unnamed = addresses.into_iter().filter(|address| !self.is_named(address));
@@ -196,7 +197,9 @@ mod tests {
     use super::*;
 
     fn series(service: &str, peer: &str, ids: &[u8]) -> SeriesExemplars {
-        let call = |id: &u8| Exemplar::for_call(SpanIds { trace: [1; 16], span: [*id; 8] }, 0);
+        let call = |id: &u8| {
+            Exemplar::for_call(SpanIds { trace: [1; 16], span: [*id; 8] }, Timestamp::EPOCH)
+        };
         let labels = Labels::from_pairs([("service_name", service), (PEER, peer)]);
         SeriesExemplars {
             labels,

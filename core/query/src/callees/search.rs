@@ -5,19 +5,18 @@ use std::ops::Range;
 
 use tributary_model::{Family, METRIC_NAME, Metric, Naming, PEER, PEER_KIND, Tenant};
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
 
 use super::Callees;
 use super::unnamed::UnnamedAddresses;
 use crate::source::{
     AggregateOp, AggregateRequest, Aggregation, ExemplarSet, Grouping, SampleFunction, Selection,
-    SourceError, SpanSource, TimeMs,
+    SourceError, SpanSource,
 };
 use crate::steps::Steps;
 
-/// One hour, which is the period by which the exemplars of a group are stored.
-const HOUR_MS: TimeMs = 3_600_000;
 /// How far before the end of the range addresses are looked up.
-const MAX_RANGE_MS: TimeMs = 14 * 24 * HOUR_MS;
+const MAX_RANGE: Millis = Millis::from_days(14);
 const MAX_EARLIER_HOURS: usize = 12;
 /// The most steps of the query that finds out in which hours each address had calls.
 const MAX_STEPS: i64 = 48;
@@ -35,27 +34,27 @@ impl Search<'_> {
     /// `callees`. After an error, `callees` has what was learned until then.
     pub(super) async fn run(
         &self,
-        range: Range<TimeMs>,
+        range: Range<Timestamp>,
         callees: &mut Callees,
     ) -> Result<(), SourceError> {
-        let recent_ms = start_of_hour(range.end.saturating_sub(HOUR_MS));
-        let recent = self.exemplars(recent_ms..range.end, None).await?;
+        let recent_start = start_of_hour(range.end.saturating_sub(Millis::HOUR));
+        let recent = self.exemplars(recent_start..range.end, None).await?;
         callees.learn(&recent, self.naming);
         let mut unnamed = UnnamedAddresses::default();
         for address in recent.series.iter().filter_map(|series| series.labels.get(PEER)) {
             if !callees.is_named(address) {
-                unnamed.add(address, [recent_ms.saturating_sub(HOUR_MS)]);
+                unnamed.add(address, [recent_start.saturating_sub(Millis::HOUR)]);
             }
         }
         drop(recent);
-        let start_ms = range.start.max(range.end.saturating_sub(MAX_RANGE_MS));
-        if start_ms < recent_ms {
-            self.add_earlier_addresses(start_ms..recent_ms, &mut unnamed).await?;
+        let start = range.start.max(range.end.saturating_sub(MAX_RANGE));
+        if start < recent_start {
+            self.add_earlier_addresses(start..recent_start, &mut unnamed).await?;
         }
         for _ in 0..MAX_EARLIER_HOURS {
             let next = unnamed.next_hour(|address| callees.is_named(address));
-            let Some((hour_ms, addresses)) = next else { break };
-            let found = self.exemplars(hour_ms..hour_ms + HOUR_MS, any_of(&addresses)).await?;
+            let Some((hour, addresses)) = next else { break };
+            let found = self.exemplars(hour..hour + Millis::HOUR, any_of(&addresses)).await?;
             callees.learn(&found, self.naming);
         }
         Ok(())
@@ -63,7 +62,7 @@ impl Search<'_> {
 
     pub(super) async fn exemplars(
         &self,
-        Range { start, end }: Range<TimeMs>,
+        Range { start, end }: Range<Timestamp>,
         addresses: Option<Matcher>,
     ) -> Result<ExemplarSet, SourceError> {
         let matchers = addresses.into_iter().collect();
@@ -75,13 +74,13 @@ impl Search<'_> {
     /// hour before the range is read too, for pods that ended right after its start.
     async fn add_earlier_addresses(
         &self,
-        range: Range<TimeMs>,
+        range: Range<Timestamp>,
         unnamed: &mut UnnamedAddresses,
     ) -> Result<(), SourceError> {
-        let hours = (range.end - start_of_hour(range.start)) / HOUR_MS + 1;
+        let hours = (range.end - start_of_hour(range.start)) / Millis::HOUR + 1;
         let hours_per_step = (hours + MAX_STEPS - 1) / MAX_STEPS;
         let count = (hours + hours_per_step - 1) / hours_per_step;
-        let step = hours_per_step * HOUR_MS;
+        let step = hours_per_step * Millis::HOUR;
         let steps = Steps { start: range.end - (count - 1) * step, end: range.end, step };
         let calls = self.naming.metric(&Family::Dependencies, Metric::Calls);
         let matchers = [(METRIC_NAME, &*calls), (PEER_KIND, "")].map(|(name, value)| {
@@ -92,14 +91,14 @@ impl Search<'_> {
             tenant: self.tenant.clone(),
             matchers: matchers.into(),
             steps,
-            offset: 0,
-            function: SampleFunction::Increase { range_ms: step },
+            offset: Millis::ZERO,
+            function: SampleFunction::Increase { range: step },
             aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping }),
             only_complete: false,
         };
         let found = self.source.aggregate(&request).await?;
-        let first_ms = request.steps.start;
-        let middle_hour = |at: i64| start_of_hour(first_ms + at * step - step / 2);
+        let first = request.steps.start;
+        let middle_hour = |at: i64| start_of_hour(first + at * step - step / 2);
         for (labels, calls) in found.labels.iter().zip(found.values.chunks(count as usize)) {
             let active = (0..count).zip(calls).filter(|(_, calls)| **calls > 0.0);
             if let Some(address) = labels.get(PEER) {
@@ -110,8 +109,9 @@ impl Search<'_> {
     }
 }
 
-fn start_of_hour(time_ms: TimeMs) -> TimeMs {
-    time_ms.saturating_sub(time_ms.rem_euclid(HOUR_MS))
+/// The exemplars of a group are stored by the hour.
+fn start_of_hour(time: Timestamp) -> Timestamp {
+    time.saturating_sub(time.offset_in(Millis::HOUR))
 }
 
 /// Returns a matcher for the `peer` label that matches any of the addresses, or `None` if there are

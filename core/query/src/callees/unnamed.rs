@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::source::TimeMs;
+use tributary_time::Timestamp;
 
 /// The most hours in which one address is looked up. Without this limit, an external host, which
 /// never gets a name, would be looked up in every hour.
@@ -18,35 +18,35 @@ pub(super) struct UnnamedAddresses(BTreeMap<String, Address>);
 #[derive(Debug, Default)]
 struct Address {
     /// The starts of the hours that have calls to this address, and were not read yet.
-    hours_ms: BTreeSet<TimeMs>,
+    hours: BTreeSet<Timestamp>,
     attempts: usize,
 }
 
 impl UnnamedAddresses {
     /// Notes the starts of hours in which an address may have had calls.
-    pub(super) fn add(&mut self, address: &str, hours_ms: impl IntoIterator<Item = TimeMs>) {
-        self.0.entry(address.into()).or_default().hours_ms.extend(hours_ms);
+    pub(super) fn add(&mut self, address: &str, hours: impl IntoIterator<Item = Timestamp>) {
+        self.0.entry(address.into()).or_default().hours.extend(hours);
     }
 
     /// Returns the start of the next hour to read, with the addresses to look up in it.
     pub(super) fn next_hour(
         &mut self,
         is_named: impl Fn(&str) -> bool,
-    ) -> Option<(TimeMs, Vec<String>)> {
+    ) -> Option<(Timestamp, Vec<String>)> {
         self.0.retain(|name, address| address.attempts < MAX_ATTEMPTS && !is_named(name));
-        let mut counts = BTreeMap::<TimeMs, usize>::new();
-        for hour_ms in self.0.values().flat_map(|address| &address.hours_ms) {
-            *counts.entry(*hour_ms).or_default() += 1;
+        let mut counts = BTreeMap::<Timestamp, usize>::new();
+        for hour in self.0.values().flat_map(|address| &address.hours) {
+            *counts.entry(*hour).or_default() += 1;
         }
-        let (hour_ms, _) = counts.into_iter().max_by_key(|(_, count)| *count)?;
+        let (hour, _) = counts.into_iter().max_by_key(|(_, count)| *count)?;
         let mut names = Vec::new();
         for (name, address) in &mut self.0 {
-            if address.hours_ms.remove(&hour_ms) {
+            if address.hours.remove(&hour) {
                 address.attempts += 1;
                 names.push(name.clone());
             }
         }
-        Some((hour_ms, names))
+        Some((hour, names))
     }
 }
 
@@ -58,14 +58,14 @@ mod tests {
     fn few_hours_cover_all_pods_and_a_foreign_host_is_given_up() {
         let mut unnamed = UnnamedAddresses::default();
         for last in 3..20 {
-            unnamed.add(&format!("pod-{last}"), 0..=last);
+            unnamed.add(&format!("pod-{last}"), (0..=last).map(Timestamp::from_ms));
         }
-        unnamed.add("rolled-back", [21]);
-        unnamed.add("foreign", 0..24);
+        unnamed.add("rolled-back", [Timestamp::from_ms(21)]);
+        unnamed.add("foreign", (0..24).map(Timestamp::from_ms));
         let mut named = BTreeSet::<String>::new();
         let mut hours = Vec::new();
         while let Some((hour, addresses)) = unnamed.next_hour(|name| named.contains(name)) {
-            hours.push(hour);
+            hours.push(hour.as_ms());
             named.extend(addresses.into_iter().filter(|name| name != "foreign"));
         }
         assert_eq!(hours, [3, 21]);

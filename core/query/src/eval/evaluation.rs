@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use tributary_model::Labels;
+use tributary_time::Timestamp;
 
 use super::aggregate::Aggregate;
 use super::binary::many_to_one::ManyToOne;
@@ -210,7 +211,7 @@ impl Evaluation {
     }
 
     fn evaluation_seconds(&self) -> Vec<f64> {
-        self.steps.iter().map(|time| time as f64 / 1_000.0).collect()
+        self.steps.iter().map(Timestamp::as_secs_f64).collect()
     }
 
     fn negate(&mut self) -> Result<(), Error> {

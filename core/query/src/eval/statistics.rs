@@ -1,9 +1,9 @@
 //! Sums, means and other statistics of floats, rounded as in Prometheus. Aggregations and functions
 //! over time share them.
 
-pub(crate) use tributary_model::compensated_add;
+use tributary_time::Timestamp;
 
-use crate::source::TimeMs;
+pub(crate) use tributary_model::compensated_add;
 
 /// The mean of the values so far.
 #[derive(Clone, Copy, Default)]
@@ -105,14 +105,14 @@ impl Spread {
 
 /// Fits a line to samples by least squares. Returns its slope per second, and its value at the time
 /// `at`.
-pub(crate) fn regression(values: &[f64], times: &[TimeMs], at: TimeMs) -> (f64, f64) {
+pub(crate) fn regression(values: &[f64], times: &[Timestamp], at: Timestamp) -> (f64, f64) {
     let first = values[0];
     if values.iter().all(|value| *value == first) {
         return if first.is_infinite() { (f64::NAN, f64::NAN) } else { (0.0, first) };
     }
     let mut sums = [(0.0, 0.0); 4];
     for (value, time) in values.iter().zip(times) {
-        let x = (time - at) as f64 / 1000.0;
+        let x = (*time - at).as_secs_f64();
         for (sum, added) in sums.iter_mut().zip([x, *value, x * value, x * x]) {
             *sum = compensated_add(added, sum.0, sum.1);
         }

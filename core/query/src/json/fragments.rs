@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use tributary_model::{Labels, NativeHistogram};
+use tributary_time::Timestamp;
 
 use super::{Float, Metric, Seconds};
 use crate::answer::{RangeSeries, Sample, Value};
-use crate::source::TimeMs;
 
 /// The most points in one fragment. That many usually take 1 KB, and at most 11 KB.
 const POINTS_AT_ONCE: usize = 32;
@@ -28,13 +28,13 @@ pub struct Fragment {
 enum Content {
     Nothing,
     Labels(Labels),
-    Point(TimeMs, f64),
+    Point(Timestamp, f64),
     /// Some of the points of a series, with commas between them.
-    Points(Arc<Vec<(TimeMs, f64)>>, Range<usize>),
-    Text(TimeMs, String),
+    Points(Arc<Vec<(Timestamp, f64)>>, Range<usize>),
+    Text(Timestamp, String),
     /// The start of a histogram sample, up to its buckets.
     Totals {
-        time: TimeMs,
+        time: Timestamp,
         count: f64,
         sum: f64,
     },
@@ -104,7 +104,7 @@ impl Fragment {
 }
 
 #[inline]
-fn write_point(time: TimeMs, value: f64, out: &mut Vec<u8>) {
+fn write_point(time: Timestamp, value: f64, out: &mut Vec<u8>) {
     out.push(b'[');
     write(&Seconds(time), out);
     out.extend_from_slice(b",\"");
@@ -166,7 +166,7 @@ fn series_fragments(index: usize, series: RangeSeries) -> impl Iterator<Item = F
 /// their bounds.
 fn histogram_fragments(
     prefix: &'static str,
-    time: TimeMs,
+    time: Timestamp,
     histogram: &NativeHistogram,
 ) -> Vec<Fragment> {
     let content = Content::Totals { time, count: histogram.count, sum: histogram.sum };

@@ -11,9 +11,10 @@ use serde::ser::{SerializeMap, SerializeStruct};
 use serde::{Serialize, Serializer};
 use tributary_model::codec::hex;
 use tributary_model::{Exemplar, Labels};
+use tributary_time::{Millis, Timestamp};
 
 pub use self::fragments::{Fragment, result_fragments};
-use crate::source::{SeriesExemplars, TimeMs};
+use crate::source::SeriesExemplars;
 
 /// Writes a float like Prometheus: with the fewest digits that read back as the same value, and
 /// without an exponent.
@@ -28,9 +29,9 @@ pub struct Metric<'a>(pub &'a Labels);
 #[derive(Clone, Copy, Debug)]
 pub struct ExemplarsJson<'a>(pub &'a SeriesExemplars);
 
-/// Serialises a time in milliseconds as seconds. Whole seconds have no fraction.
+/// Serialises a [`Timestamp`] or [`Millis`] as seconds. Whole seconds have no fraction.
 #[derive(Clone, Copy, Debug)]
-pub struct Seconds(pub TimeMs);
+pub struct Seconds<T = Timestamp>(pub T);
 
 impl Serialize for ExemplarsJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -42,18 +43,18 @@ impl Serialize for ExemplarsJson<'_> {
         }
         let SeriesExemplars { labels, exemplars, unit_ns, sample_exemplars } = self.0;
         let span_exemplars =
-            exemplars.iter().map(|Exemplar { duration_ns, end_ms, ids }| ExemplarJson {
+            exemplars.iter().map(|Exemplar { duration_ns, end, ids }| ExemplarJson {
                 labels: Labels::from_pairs([
                     ("span_id", hex(&ids.span)),
                     ("trace_id", hex(&ids.trace)),
                 ]),
                 value: Float(*duration_ns as f64 / *unit_ns as f64),
-                timestamp: Seconds(*end_ms),
+                timestamp: Seconds(*end),
             });
-        let sample_exemplars = sample_exemplars.iter().map(|(time_ms, exemplar)| ExemplarJson {
+        let sample_exemplars = sample_exemplars.iter().map(|(time, exemplar)| ExemplarJson {
             labels: exemplar.labels.clone(),
             value: Float(exemplar.value),
-            timestamp: Seconds(*time_ms),
+            timestamp: Seconds(*time),
         });
         let mut series = serializer.serialize_struct("ExemplarsJson", 2)?;
         series.serialize_field("seriesLabels", &Metric(labels))?;
@@ -77,9 +78,16 @@ impl Serialize for Metric<'_> {
 
 impl Serialize for Seconds {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.0 % 1_000 {
-            0 => serializer.serialize_i64(self.0 / 1_000),
-            _ => serializer.serialize_f64(self.0 as f64 / 1_000.0),
+        Seconds(self.0 - Timestamp::EPOCH).serialize(serializer)
+    }
+}
+
+impl Serialize for Seconds<Millis> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.0 % Millis::SECOND == Millis::ZERO {
+            serializer.serialize_i64(self.0.as_secs())
+        } else {
+            serializer.serialize_f64(self.0.as_secs_f64())
         }
     }
 }
@@ -126,6 +134,10 @@ mod tests {
     use crate::answer::{RangeSeries, Sample, Value};
     use crate::{MemoryCheck, SharedHistogram};
 
+    fn at(ms: i64) -> Timestamp {
+        Timestamp::from_ms(ms)
+    }
+
     fn json(value: &Value) -> String {
         let mut text = Vec::new();
         for fragment in result_fragments(value.clone()) {
@@ -159,11 +171,11 @@ mod tests {
     #[test]
     fn times_are_seconds_with_decimals_only_where_needed() {
         assert_eq!(
-            json(&Value::Scalar(1_700_004_200_500, 1.0)),
+            json(&Value::Scalar(at(1_700_004_200_500), 1.0)),
             r#"{"resultType":"scalar","result":[1700004200.5,"1"]}"#
         );
         assert_eq!(
-            json(&Value::String(1_700_004_200_000, "a\"b".into())),
+            json(&Value::String(at(1_700_004_200_000), "a\"b".into())),
             r#"{"resultType":"string","result":[1700004200,"a\"b"]}"#
         );
     }
@@ -178,14 +190,14 @@ mod tests {
             .map(|histogram| SharedHistogram::new(histogram, &MemoryCheck::default()).unwrap());
         let series = RangeSeries {
             labels: Labels::default(),
-            points: vec![(0, 1.0)],
-            histograms: vec![(1_000, full), (2_000, empty.clone())],
+            points: vec![(at(0), 1.0)],
+            histograms: vec![(at(1_000), full), (at(2_000), empty.clone())],
         };
         assert_eq!(
             json(&Value::Matrix(vec![series])),
             r#"{"resultType":"matrix","result":[{"metric":{},"values":[[0,"1"]],"histograms":[[1,{"count":"6","sum":"1.5","buckets":[[1,"-2","-1","3"],[3,"-0.75","0.75","1"],[0,"0.75","1","2"]]}],[2,{"count":"0","sum":"0"}]]}]}"#
         );
-        let float = Sample::float(Labels::default(), 1_000, 2.0);
+        let float = Sample::float(Labels::default(), at(1_000), 2.0);
         assert_eq!(
             json(&Value::Vector(vec![Sample { histogram: Some(empty), ..float.clone() }, float])),
             r#"{"resultType":"vector","result":[{"metric":{},"histogram":[1,{"count":"0","sum":"0"}]},{"metric":{},"value":[1,"2"]}]}"#
@@ -195,14 +207,14 @@ mod tests {
     #[test]
     fn vectors_and_matrices_have_prometheus_shape() {
         let labels = Labels::from_pairs([("__name__", "up"), ("job", "edge")]);
-        let sample = Sample::float(labels.clone(), 1_500, 2.5);
+        let sample = Sample::float(labels.clone(), at(1_500), 2.5);
         assert_eq!(
             json(&Value::Vector(vec![sample])),
             r#"{"resultType":"vector","result":[{"metric":{"__name__":"up","job":"edge"},"value":[1.5,"2.5"]}]}"#
         );
         let series = RangeSeries {
             labels,
-            points: vec![(0, f64::NAN), (10_000, 3.0)],
+            points: vec![(at(0), f64::NAN), (at(10_000), 3.0)],
             histograms: Vec::new(),
         };
         assert_eq!(

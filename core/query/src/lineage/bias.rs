@@ -1,6 +1,6 @@
 //! In which direction missing data moves a value.
 
-use crate::source::TimeMs;
+use tributary_time::Millis;
 
 /// How a value can differ from the true one while the latest data of some series is missing. Values
 /// are taken to be positive, as nearly all metrics are.
@@ -9,10 +9,10 @@ pub(super) enum Bias {
     /// The value is right for the series that are there, as a ratio or a quantile is.
     #[default]
     None,
-    /// The value may be too low, as a sum is. `reach_ms` is how far back its data reaches: the
+    /// The value may be too low, as a sum is. `reach` is how far back its data reaches: the
     /// shorter that is, the larger the share that is missing.
     Low {
-        reach_ms: TimeMs,
+        reach: Millis,
     },
     High,
     Any,
@@ -22,7 +22,7 @@ impl Bias {
     pub(super) fn negated(self) -> Bias {
         match self {
             Bias::Low { .. } => Bias::High,
-            Bias::High => Bias::Low { reach_ms: 0 },
+            Bias::High => Bias::Low { reach: Millis::ZERO },
             Bias::None | Bias::Any => self,
         }
     }
@@ -31,8 +31,8 @@ impl Bias {
     pub(super) fn with(self, other: Bias) -> Bias {
         match (self, other) {
             (Bias::None, only) | (only, Bias::None) => only,
-            (Bias::Low { reach_ms }, Bias::Low { reach_ms: other_ms }) => {
-                Bias::Low { reach_ms: reach_ms.min(other_ms) }
+            (Bias::Low { reach }, Bias::Low { reach: other_reach }) => {
+                Bias::Low { reach: reach.min(other_reach) }
             }
             (Bias::High, Bias::High) => Bias::High,
             _ => Bias::Any,
@@ -44,8 +44,8 @@ impl Bias {
     pub(super) fn divided_by(self, other: Bias) -> Bias {
         match (self, other) {
             (Bias::Low { .. }, Bias::Low { .. }) if self == other => Bias::None,
-            (Bias::Low { reach_ms }, Bias::Low { reach_ms: other_ms }) => {
-                if reach_ms < other_ms {
+            (Bias::Low { reach }, Bias::Low { reach: other_reach }) => {
+                if reach < other_reach {
                     self
                 } else {
                     Bias::High

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use tributary_model::{Labels, METRIC_NAME};
 use tributary_store::Matcher;
+use tributary_time::{Millis, Timestamp};
 
 use self::bias::Bias;
 use crate::error::Error;
@@ -107,7 +108,7 @@ impl Source {
 
 impl Lineage {
     pub fn from_query(query: &str, recorded: Recorded<'_>) -> Result<Self, Error> {
-        Ok(plan_lineage(&compile(&parse(query)?, Steps::instant(0))?, recorded))
+        Ok(plan_lineage(&compile(&parse(query)?, Steps::instant(Timestamp::EPOCH))?, recorded))
     }
 
     /// Returns the lineage of the same results after the given labels were set or removed.
@@ -177,7 +178,9 @@ impl Lineage {
     fn aggregated(self, Aggregation { op, grouping }: &Aggregation) -> Self {
         let bias = match (op, self.bias) {
             (AggregateOp::Sum | AggregateOp::Count, Bias::Low { .. }) => self.bias,
-            (AggregateOp::Sum, Bias::None) | (AggregateOp::Count, _) => Bias::Low { reach_ms: 0 },
+            (AggregateOp::Sum, Bias::None) | (AggregateOp::Count, _) => {
+                Bias::Low { reach: Millis::ZERO }
+            }
             (AggregateOp::Sum, _) => Bias::Any,
             (AggregateOp::Avg | AggregateOp::Min | AggregateOp::Max, bias) => bias,
         };
@@ -233,7 +236,7 @@ fn apply(op: &Op, plan: &Plan, stack: &mut Vec<Operand>, recorded: Recorded<'_>)
         }
         Op::CountValues { label, grouping } => {
             let counts = pop().lineage.grouped(grouping).without_labels([label]);
-            counts.biased(Bias::Low { reach_ms: 0 })
+            counts.biased(Bias::Low { reach: Millis::ZERO })
         }
         Op::Deviation { grouping, .. } => {
             let lineage = pop().lineage.grouped(grouping);
@@ -289,14 +292,14 @@ fn scan_lineage(scan: &Scan, recorded: Recorded<'_>) -> Lineage {
             bias: Bias::None,
         }),
     };
-    let reach_ms = scan.range_ms.unwrap_or(0) + scan.offset;
+    let reach = scan.range.unwrap_or_default() + scan.offset;
     let bias = match (scan.function, read.bias) {
         (Some(Rate | Increase | InstantRate | Changes | Resets | Count), _)
-        | (Some(Sum), Bias::None) => Bias::Low { reach_ms },
+        | (Some(Sum), Bias::None) => Bias::Low { reach },
         (Some(Present | Timestamp), _) => Bias::None,
         (Some(Delta | InstantDelta | Derivative | PredictLinear), bias)
         | (Some(StandardDeviation | Variance), bias) => bias.scrambled(),
-        (_, Bias::Low { reach_ms: own_ms }) => Bias::Low { reach_ms: own_ms + reach_ms },
+        (_, Bias::Low { reach: own }) => Bias::Low { reach: own + reach },
         (_, bias) => bias,
     };
     read.biased(bias)
@@ -392,7 +395,7 @@ fn set(op: SetOp, matched: &Grouping, left: Lineage, right: Lineage) -> Lineage 
         SetOp::Unless => left.joined(right.grouped(matched).misleading(), bias),
         // As in `up or vector(0)`, a constant takes the place of series that are missing.
         SetOp::Or if right.sources.is_empty() && bias == Bias::None => {
-            left.grouped(matched).biased(Bias::Low { reach_ms: 0 })
+            left.grouped(matched).biased(Bias::Low { reach: Millis::ZERO })
         }
         SetOp::Or => left.grouped(matched).union(right),
     }

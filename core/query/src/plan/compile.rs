@@ -8,6 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use promql_parser::parser::{AtModifier, Call, Expr, MatrixSelector, Offset, token};
 use tributary_model::{Labels, METRIC_NAME};
 use tributary_store::MatchOp;
+use tributary_time::{Millis, Timestamp};
 
 use super::op::{Op, ScalarFunction};
 use super::operators::{aggregation, binary_op, grouping, top, unsupported, without_parens};
@@ -17,12 +18,11 @@ use super::scan::Subquery;
 use super::{NativeFunction, Plan, RangeFunction, Root, Scan, ScanId, ValueFunction};
 use crate::error::Error;
 use crate::parse::matchers;
-use crate::source::TimeMs;
 use crate::steps::Steps;
 
-/// The maximum duration in milliseconds, about 3000 years. Adding it to or subtracting it from an
-/// evaluation time cannot overflow.
-const MAX_DURATION_MS: u128 = 100_000_000_000_000;
+/// The maximum duration, about 3000 years. Adding it to or subtracting it from an evaluation time
+/// cannot overflow.
+const MAX_DURATION: Millis = Millis::from_secs(100_000_000_000);
 
 /// Compiles a syntax tree into its logical plan. `steps` are the evaluation times of the whole
 /// query, to which `@ start()` and `@ end()` refer.
@@ -138,14 +138,14 @@ impl Compiler {
             }
             Expr::MatrixSelector(MatrixSelector { vs, range }) => {
                 scan.matchers = matchers(vs)?;
-                scan.range_ms = Some(positive_millis(*range)?);
+                scan.range = Some(positive_millis(*range)?);
                 (&vs.offset, &vs.at)
             }
             Expr::Subquery(subquery) => {
                 let plan = Box::new(compile(&subquery.expr, self.steps)?);
                 let step = subquery.step.map(positive_millis).transpose()?;
                 scan.subquery = Some(Subquery { plan, step });
-                scan.range_ms = Some(positive_millis(subquery.range)?);
+                scan.range = Some(positive_millis(subquery.range)?);
                 (&subquery.offset, &subquery.at)
             }
             _ => return Err(Error::Parse("expected a range vector".into())),
@@ -157,14 +157,14 @@ impl Compiler {
         Ok(Op::Scan(ScanId(self.scans.len() - 1)))
     }
 
-    fn at(&self, modifier: Option<&AtModifier>) -> Result<Option<TimeMs>, Error> {
+    fn at(&self, modifier: Option<&AtModifier>) -> Result<Option<Timestamp>, Error> {
         Ok(match modifier {
             None => None,
             Some(AtModifier::Start) => Some(self.steps.start),
             Some(AtModifier::End) => Some(self.steps.end),
             Some(AtModifier::At(time)) => Some(match time.duration_since(UNIX_EPOCH) {
-                Ok(after) => millis(after)?,
-                Err(before) => -millis(before.duration())?,
+                Ok(after) => Timestamp::EPOCH + millis(after)?,
+                Err(before) => Timestamp::EPOCH - millis(before.duration())?,
             }),
         })
     }
@@ -250,9 +250,9 @@ impl Compiler {
     }
 }
 
-fn offset(parsed: Option<&Offset>) -> Result<TimeMs, Error> {
+fn offset(parsed: Option<&Offset>) -> Result<Millis, Error> {
     Ok(match parsed {
-        None => 0,
+        None => Millis::ZERO,
         Some(Offset::Pos(offset)) => millis(*offset)?,
         Some(Offset::Neg(offset)) => -millis(*offset)?,
     })
@@ -279,16 +279,16 @@ fn labels_of_absent(expr: &Expr) -> Result<Labels, Error> {
     Ok(labels)
 }
 
-fn positive_millis(duration: Duration) -> Result<TimeMs, Error> {
+fn positive_millis(duration: Duration) -> Result<Millis, Error> {
     match millis(duration)? {
-        0 => Err(Error::Parse("duration must be greater than 0".into())),
+        Millis::ZERO => Err(Error::Parse("duration must be greater than 0".into())),
         millis => Ok(millis),
     }
 }
 
-fn millis(duration: Duration) -> Result<TimeMs, Error> {
-    match duration.as_millis() {
-        millis if millis <= MAX_DURATION_MS => Ok(millis as TimeMs),
+fn millis(duration: Duration) -> Result<Millis, Error> {
+    match Millis::from_duration(duration) {
+        millis if millis <= MAX_DURATION => Ok(millis),
         _ => Err(Error::Duration(format!("{duration:?}"))),
     }
 }

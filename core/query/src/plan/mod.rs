@@ -10,6 +10,7 @@
 //! * `text` writes it.
 
 use tributary_store::Matcher;
+use tributary_time::Timestamp;
 
 use crate::error::Error;
 use crate::parse::parse;
@@ -98,7 +99,7 @@ impl Plan {
 
 /// The matchers of each selector in a query and its subqueries.
 pub fn selectors(query: &str) -> Result<Vec<Vec<Matcher>>, Error> {
-    let plan = compile(&parse(query)?, Steps::instant(0))?;
+    let plan = compile(&parse(query)?, Steps::instant(Timestamp::EPOCH))?;
     Ok(plan.leaves().iter().map(|scan| scan.matchers.clone()).collect())
 }
 

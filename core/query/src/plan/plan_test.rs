@@ -1,6 +1,7 @@
 //! The plans of some queries, as text.
 
 use expect_test::expect;
+use tributary_time::Timestamp;
 
 use super::Optimization;
 use crate::{Engine, Options, Steps};
@@ -10,7 +11,7 @@ fn plans(options: Options, queries: &[&str]) -> String {
     let mut text = String::new();
     for query in queries {
         text += &format!("# {query}\n");
-        match engine.plan(query, Steps::instant(0)) {
+        match engine.plan(query, Steps::instant(Timestamp::EPOCH)) {
             Ok(plan) => text.extend(plan.iter().map(|step| {
                 let number = step.scan.map(|number| format!("  [{number}]")).unwrap_or_default();
                 format!("{}{}{number}\n", "  ".repeat(step.depth), step.text)

@@ -3,12 +3,14 @@
 //! The first ones say what a query *means* for deltas, where that differs from scraped samples. The
 //! others are an [`Optimization`] each, and change no result.
 
+use tributary_time::{Millis, Timestamp};
+
 use super::silence::{Use, keep_silent_series};
 use super::{Arithmetic, BinaryOp, Op, Plan, RangeFunction, Scan, ScanId};
 use crate::fine::Statistic;
 use crate::options::Options;
 use crate::scan::{Output, TopK};
-use crate::source::{AggregateOp, Aggregation, Grouping, TimeMs};
+use crate::source::{AggregateOp, Aggregation, Grouping};
 
 /// The greatest parameter of `topk` or `bottomk` that is pushed down to the source. With a greater
 /// one, the source returns all series.
@@ -178,7 +180,7 @@ fn counter_differences(plan: &mut Plan) {
 /// Returns the `@` time and the offset of another scan that reads counters at a different time than
 /// the scan at `position`. Of the scans with one selector, only the last gets a result, since they
 /// would all count the same series.
-fn time_to_compare(scans: &[Scan], position: usize) -> Option<(Option<TimeMs>, TimeMs)> {
+fn time_to_compare(scans: &[Scan], position: usize) -> Option<(Option<Timestamp>, Millis)> {
     let scan = &scans[position];
     let is_other = |other: &&Scan| {
         other.has_counter_values() && (other.at, other.offset) != (scan.at, scan.offset)

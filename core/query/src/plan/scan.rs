@@ -2,12 +2,13 @@
 
 use tributary_model::Tenant;
 use tributary_store::Matcher;
+use tributary_time::{Millis, Timestamp};
 
 use super::{Plan, RangeFunction};
 use crate::eval::Samples;
 use crate::fine::Statistic;
 use crate::scan::{ScanOptions, ScanRequest};
-use crate::source::{Aggregation, TimeMs};
+use crate::source::Aggregation;
 use crate::steps::Steps;
 
 #[derive(Debug, Default)]
@@ -17,13 +18,13 @@ pub(crate) struct Scan {
     /// The label matchers of the selector, sorted by label name.
     pub(crate) matchers: Vec<Matcher>,
     /// The `offset` modifier: how far the evaluation time is moved back, or forward if negative.
-    pub(crate) offset: TimeMs,
+    pub(crate) offset: Millis,
     /// The `@` modifier: the time at which the selector is evaluated, whatever the evaluation time.
-    pub(crate) at: Option<TimeMs>,
+    pub(crate) at: Option<Timestamp>,
     /// The subquery whose results are the scan's samples. `None` if the matchers select them.
     pub(crate) subquery: Option<Subquery>,
     /// The length of the range. `None` for an instant selector, which has the lookback.
-    pub(crate) range_ms: Option<TimeMs>,
+    pub(crate) range: Option<Millis>,
     /// The function that is applied to the samples of each range.
     pub(crate) function: Option<RangeFunction>,
     /// The aggregation that was pushed down into the scan. Only the rewrite rules set it and the
@@ -33,7 +34,7 @@ pub(crate) struct Scan {
     /// fine buckets.
     pub(crate) statistic: Option<Statistic>,
     /// The `@` and the offset of another scan of counters, if the query takes their difference.
-    pub(crate) compared_with: Option<(Option<TimeMs>, TimeMs)>,
+    pub(crate) compared_with: Option<(Option<Timestamp>, Millis)>,
     pub(crate) options: ScanOptions,
 }
 
@@ -43,7 +44,7 @@ pub(crate) struct Subquery {
     pub(crate) plan: Box<Plan>,
     /// The interval between the subquery's evaluation times. `None` stands for the engine's
     /// default.
-    pub(crate) step: Option<TimeMs>,
+    pub(crate) step: Option<Millis>,
 }
 
 impl Scan {
@@ -54,15 +55,15 @@ impl Scan {
 
     /// The times at which the subquery is evaluated: multiples of its step. Its ranges may be moved
     /// back to `held_at`.
-    pub(crate) fn substeps(&self, steps: Steps, step: TimeMs, held_at: Option<TimeMs>) -> Steps {
+    pub(crate) fn substeps(&self, steps: Steps, step: Millis, held_at: Option<Timestamp>) -> Steps {
         let steps = self.steps(steps);
-        let after = Samples::as_of(held_at, steps.start - self.offset) - self.range_ms.unwrap_or(0);
-        let aligned = after / step * step;
-        let start = if aligned <= after { aligned + step } else { aligned };
+        let after =
+            Samples::as_of(held_at, steps.start - self.offset) - self.range.unwrap_or_default();
+        let start = after.floor(step) + step;
         Steps { start, end: (steps.last() - self.offset).max(start), step }
     }
 
-    pub(crate) fn request(&self, tenant: &Tenant, steps: Steps, lookback: TimeMs) -> ScanRequest {
+    pub(crate) fn request(&self, tenant: &Tenant, steps: Steps, lookback: Millis) -> ScanRequest {
         let compared_with = self.compared_with.map(|(at, offset)| {
             let Steps { start, end, step } = at.map_or(steps, Steps::instant);
             Steps { start: start - offset, end: end - offset, step }
@@ -72,7 +73,7 @@ impl Scan {
             matchers: self.matchers.clone(),
             steps: self.steps(steps),
             offset: self.offset,
-            range_ms: self.range_ms.unwrap_or(lookback),
+            range: self.range.unwrap_or(lookback),
             function: self.function,
             aggregation: self.aggregation.clone(),
             options: ScanOptions { compared_with, ..self.options },
@@ -81,7 +82,7 @@ impl Scan {
 
     /// Whether this is a plain instant selector.
     pub(super) fn is_latest(&self) -> bool {
-        self.range_ms.is_none() && self.function.is_none()
+        self.range.is_none() && self.function.is_none()
     }
 
     /// True if the scan returns the current value of a counter, and not its rate: it is a plain
@@ -104,7 +105,7 @@ impl Scan {
     }
 
     pub(super) fn has_same_result(&self, other: &Scan) -> bool {
-        (self.at, self.offset, self.range_ms) == (other.at, other.offset, other.range_ms)
+        (self.at, self.offset, self.range) == (other.at, other.offset, other.range)
             && (self.function, self.statistic) == (other.function, other.statistic)
             && (&self.aggregation, &self.options) == (&other.aggregation, &other.options)
             && self.compared_with == other.compared_with

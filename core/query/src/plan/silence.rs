@@ -4,6 +4,7 @@
 //! and `absent` becomes true. A sum that is tested for being low goes on with 0 for a week instead.
 
 use tributary_model::CHURNING_LABELS;
+use tributary_time::Millis;
 
 use super::{Arithmetic, BinaryOp, Comparison, Op, Plan, RangeFunction, Scan, SetOp};
 use crate::source::{AggregateOp, Aggregation, Grouping};
@@ -75,7 +76,7 @@ pub(super) fn keep_silent_series(plan: &mut Plan, result_use: Use) {
 /// Whether a program ends with a rate without an offset, or with an aggregation of one.
 fn is_present_rate(program: &[Op], scans: &[Scan]) -> bool {
     let ([.., Op::Scan(id)] | [.., Op::Scan(id), Op::Aggregate(_)]) = program else { return false };
-    scans[id.0].is_rate() && scans[id.0].offset == 0
+    scans[id.0].is_rate() && scans[id.0].offset == Millis::ZERO
 }
 
 /// True for a sum whose groups outlive their series. That excludes sums by a label whose values

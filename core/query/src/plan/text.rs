@@ -5,12 +5,13 @@ use std::fmt::{self, Display, Formatter};
 use serde::Serialize;
 use tributary_model::{Duration, METRIC_NAME};
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::Millis;
 use ts_rs::TS;
 
 use super::{GroupSide, Matching, Op, Plan, RangeFunction, Root, Scan};
 use crate::fine::Statistic;
 use crate::scan::Output;
-use crate::source::{Aggregation, Grouping, TimeMs};
+use crate::source::{Aggregation, Grouping};
 
 /// A step of a query's plan. Its operands are the following steps that are one level deeper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, TS)]
@@ -77,23 +78,23 @@ impl Scan {
 
 impl Display for Scan {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let duration = |ms: TimeMs| Duration::ms(ms.unsigned_abs()).to_string();
+        let duration = |length: Millis| Duration::ms(length.as_ms().unsigned_abs()).to_string();
         let mut text = match &self.subquery {
             Some(_) => "subquery".into(),
             None => SelectorText(&self.matchers).to_string(),
         };
-        if let Some(range_ms) = self.range_ms {
+        if let Some(range) = self.range {
             let step = match &self.subquery {
                 Some(subquery) => format!(":{}", subquery.step.map(duration).unwrap_or_default()),
                 None => String::new(),
             };
-            text += &format!("[{}{step}]", duration(range_ms));
+            text += &format!("[{}{step}]", duration(range));
         }
         if let Some(at) = self.at {
-            text += &format!(" @ {}", at as f64 / 1000.0);
+            text += &format!(" @ {}", at.as_secs_f64());
         }
-        if self.offset != 0 {
-            let sign = if self.offset < 0 { "-" } else { "" };
+        if self.offset != Millis::ZERO {
+            let sign = if self.offset < Millis::ZERO { "-" } else { "" };
             text += &format!(" offset {sign}{}", duration(self.offset));
         }
         if let Some(function) = self.function.map(RangeFunction::name) {

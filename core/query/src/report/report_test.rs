@@ -16,6 +16,7 @@ use tracing_subscriber::{Layer, registry};
 use tributary_access::{Access, RegistryChange, TenantRegistry};
 use tributary_model::Tenant;
 use tributary_proto::query as proto;
+use tributary_time::Timestamp;
 
 use super::collector::MAX_READS;
 use super::slow_queries::{
@@ -174,8 +175,10 @@ async fn cancelled_query_is_logged_with_the_read_that_was_running() {
     let (log, _guard) = Log::start();
     let slow_queries = SlowQueries::new(Some(3 * SECOND), Default::default());
     let run = async |seconds| {
-        let description =
-            QueryDescription { end_ms: Some(5), ..QueryDescription::new("/query", "up") };
+        let description = QueryDescription {
+            end: Some(Timestamp::from_ms(5)),
+            ..QueryDescription::new("/query", "up")
+        };
         let span = debug_span!(target: TARGET, "request");
         let mut query = slow_queries.watch(span, &tenant("shop"), description);
         read("up", 7, seconds).instrument(query.span()).await;
@@ -194,10 +197,10 @@ async fn cancelled_query_is_logged_with_the_read_that_was_running() {
     assert_eq!(report["counts"]["labelSets"], 7, "{report}");
 
     run(2).await;
-    let latest = slow_queries.latest(&tenant("shop"), 60_000);
+    let latest = slow_queries.latest(&tenant("shop"), Timestamp::from_secs(60));
     let listed: Vec<_> = latest.iter().map(|slow| (slow.outcome, slow.ended_ms)).collect();
     assert_eq!(listed, [("success", 60_000), ("cancelled", 57_000)]);
-    assert!(slow_queries.latest(&tenant("other"), 60_000).is_empty());
+    assert!(slow_queries.latest(&tenant("other"), Timestamp::from_secs(60)).is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -215,8 +218,8 @@ async fn flood_of_slow_queries_is_limited_and_leaves_capacity_for_other_tenants(
     let lines = log.take_lines();
     assert_eq!(lines.len(), LINES_OF_TENANT + 2);
     assert_eq!(lines[LINES_OF_TENANT + 1]["not_logged"], 1_000 - LINES_OF_TENANT);
-    assert_eq!(slow_queries.latest(&tenant("quiet"), 0).len(), 2);
-    let noisy = slow_queries.latest(&tenant("noisy"), 0);
+    assert_eq!(slow_queries.latest(&tenant("quiet"), Timestamp::EPOCH).len(), 2);
+    let noisy = slow_queries.latest(&tenant("noisy"), Timestamp::EPOCH);
     assert_eq!(noisy.len(), KEPT_OF_TENANT);
     assert_eq!(noisy[0].description.query, "999");
 
@@ -226,7 +229,7 @@ async fn flood_of_slow_queries_is_limited_and_leaves_capacity_for_other_tenants(
         run(name, "");
     }
     assert_eq!(log.take_lines().len(), LINES);
-    let kept = names.iter().map(|name| slow_queries.latest(&tenant(name), 0).len());
+    let kept = names.iter().map(|name| slow_queries.latest(&tenant(name), Timestamp::EPOCH).len());
     assert_eq!(kept.sum::<usize>(), KEPT);
 }
 
@@ -243,7 +246,7 @@ async fn slow_rules_do_not_evict_slow_requests() {
     for _ in 0..2 * KEPT_OF_TENANT {
         run("shop", Requester::Evaluator, "rule");
     }
-    assert_eq!(slow_queries.latest(&tenant("shop"), 0).len(), KEPT_OF_TENANT + 1);
+    assert_eq!(slow_queries.latest(&tenant("shop"), Timestamp::EPOCH).len(), KEPT_OF_TENANT + 1);
     for number in 0..KEPT {
         run(&format!("t{number}"), Requester::Evaluator, "rule");
     }
@@ -252,7 +255,7 @@ async fn slow_rules_do_not_evict_slow_requests() {
     let lines = log.take_lines();
     assert_eq!(lines.len(), LINES + 2);
     assert_eq!(lines[LINES + 1]["query"], "second");
-    let latest = slow_queries.latest(&tenant("shop"), 0);
+    let latest = slow_queries.latest(&tenant("shop"), Timestamp::EPOCH);
     let listed: Vec<_> = latest.into_iter().map(|slow| slow.description.query).collect();
     assert_eq!(listed, ["second", "first"]);
 }
@@ -265,7 +268,7 @@ async fn new_tenant_does_not_see_the_slow_queries_of_a_deleted_one_with_its_name
         slow_queries.watch(Span::none(), &tenant(name), QueryDescription::new("", query))
     };
     let listed = |name: &str| {
-        let latest = slow_queries.latest(&tenant(name), 0);
+        let latest = slow_queries.latest(&tenant(name), Timestamp::EPOCH);
         latest.into_iter().map(|slow| slow.description.query).collect::<Vec<_>>()
     };
     let create = |name| RegistryChange::PutTenant { name: tenant(name), spec: Box::default() };

@@ -13,11 +13,13 @@ use tokio::time::Instant;
 use tracing::{Span, warn};
 use tributary_access::Access;
 use tributary_model::Tenant;
+use tributary_time::{Millis, Timestamp};
 use ts_rs::TS;
 
 use super::{QueryReport, Recording, abbreviated};
 
-/// The most slow queries that are kept in memory for one tenant. The oldest are evicted.
+/// The most slow queries that are kept in memory for one tenant. The oldest are evicted. Clients
+/// and rules each have this limit, and the three below.
 pub(super) const KEPT_OF_TENANT: usize = 20;
 /// The most slow queries that are kept in memory for all tenants together.
 pub(super) const KEPT: usize = 500;
@@ -57,13 +59,19 @@ pub struct QueryDescription {
     pub origin: String,
     /// The PromQL, or what else selects the data. It may be empty.
     pub query: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub start_ms: Option<i64>,
+    #[serde(rename = "startMs", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<i64>"))]
+    #[ts(as = "Option<i64>")]
+    pub start: Option<Timestamp>,
     /// The end of the range, or the time of an instant query.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub end_ms: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub step_ms: Option<i64>,
+    #[serde(rename = "endMs", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<i64>"))]
+    #[ts(as = "Option<i64>")]
+    pub end: Option<Timestamp>,
+    #[serde(rename = "stepMs", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<i64>"))]
+    #[ts(as = "Option<i64>")]
+    pub step: Option<Millis>,
 }
 
 /// Whether a client has sent a query, or the evaluator of rules and SLOs runs it.
@@ -147,7 +155,7 @@ impl SlowQueries {
 
     /// Returns the latest slow queries of a tenant, newest first. Those from before the last change
     /// of its tenant file are omitted, since they may be of a deleted tenant with the same name.
-    pub fn latest(&self, tenant: &Tenant, now_ms: i64) -> Vec<SlowQuery> {
+    pub fn latest(&self, tenant: &Tenant, now: Timestamp) -> Vec<SlowQuery> {
         let revision = self.revision(tenant);
         let is_registered = revision.is_some() || tenant.is_built_in();
         let is_own = |kept: &&Kept| {
@@ -162,7 +170,7 @@ impl SlowQueries {
             .rev()
             .filter(is_own)
             .map(|kept| SlowQuery {
-                ended_ms: now_ms - kept.ended.elapsed().as_millis() as i64,
+                ended_ms: (now - Millis::from_duration(kept.ended.elapsed())).as_ms(),
                 description: kept.description.clone(),
                 outcome: kept.outcome,
                 report: kept.report.clone(),
@@ -188,9 +196,9 @@ impl SlowQueries {
                 tenant = %slow.tenant,
                 origin = slow.description.origin,
                 query = slow.description.query,
-                start_ms = slow.description.start_ms,
-                end_ms = slow.description.end_ms,
-                step_ms = slow.description.step_ms,
+                start_ms = slow.description.start.map(Timestamp::as_ms),
+                end_ms = slow.description.end.map(Timestamp::as_ms),
+                step_ms = slow.description.step.map(Millis::as_ms),
                 seconds = slow.report.seconds,
                 outcome = slow.outcome,
                 not_logged = (not_logged > 0).then_some(not_logged),

@@ -6,17 +6,17 @@
 
 use tributary_model::WindowEnd;
 use tributary_store::{RetentionCutoffs, TimeRange};
+use tributary_time::{Millis, Timestamp};
 
 use super::boundaries::Boundaries;
-use crate::source::TimeMs;
 
 /// Collects the windows of one group after the other.
 #[derive(Debug)]
 pub(super) struct ActiveRanges {
-    idle_ms: TimeMs,
+    idle: Millis,
     /// The longest time between two windows of a run.
-    max_gap_ms: TimeMs,
-    complete_to: Option<TimeMs>,
+    max_gap: Millis,
+    complete_to: Option<Timestamp>,
     cutoffs: RetentionCutoffs,
     deleted: Vec<TimeRange>,
     runs: Vec<Run>,
@@ -26,36 +26,29 @@ pub(super) struct ActiveRanges {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ActiveRange {
     pub(super) boundaries: Boundaries,
-    pub(super) first: TimeMs,
-    pub(super) last: TimeMs,
+    pub(super) first: Timestamp,
+    pub(super) last: Timestamp,
 }
 
 /// Windows whose ends are at most the idle time apart.
 #[derive(Clone, Copy, Debug)]
 struct Run {
-    window_ms: TimeMs,
-    first_end: TimeMs,
-    last_end: TimeMs,
+    window: Millis,
+    first_end: Timestamp,
+    last_end: Timestamp,
     /// Later windows have another resolution, or are on the other side of a deleted range's end.
-    latest_end: TimeMs,
+    latest_end: Timestamp,
 }
 
 impl ActiveRanges {
     pub(super) fn new(
-        idle_ms: TimeMs,
-        complete_to: Option<TimeMs>,
+        idle: Millis,
+        complete_to: Option<Timestamp>,
         cutoffs: RetentionCutoffs,
     ) -> Self {
         // Without an idle time, each window would be a run of its own, and nobody needs the gaps.
-        let max_gap_ms = if idle_ms > 0 { idle_ms } else { TimeMs::MAX };
-        ActiveRanges {
-            idle_ms,
-            max_gap_ms,
-            complete_to,
-            cutoffs,
-            deleted: Vec::new(),
-            runs: Vec::new(),
-        }
+        let max_gap = if idle > Millis::ZERO { idle } else { Millis::MAX };
+        ActiveRanges { idle, max_gap, complete_to, cutoffs, deleted: Vec::new(), runs: Vec::new() }
     }
 
     /// Forgets the windows so far, and begins a group in which these ranges were deleted.
@@ -67,32 +60,32 @@ impl ActiveRanges {
 
     /// Adds the windows of a sum, which are given by the ends of the first and the last one.
     #[inline(always)]
-    pub(super) fn add(&mut self, window_ms: TimeMs, first_end: TimeMs, last_end: TimeMs) {
+    pub(super) fn add(&mut self, window: Millis, first_end: Timestamp, last_end: Timestamp) {
         if let Some(run) = self.runs.last_mut()
-            && run.window_ms == window_ms
-            && (run.first_end..=run.last_end.saturating_add(self.max_gap_ms)).contains(&first_end)
+            && run.window == window
+            && (run.first_end..=run.last_end.saturating_add(self.max_gap)).contains(&first_end)
             && last_end <= run.latest_end
         {
             run.last_end = run.last_end.max(last_end);
         } else {
-            self.begin_run(window_ms, first_end, last_end);
+            self.begin_run(window, first_end, last_end);
         }
     }
 
     /// Adds windows of one resolution, in ascending order.
     pub(super) fn add_all(
         &mut self,
-        window_ms: TimeMs,
-        ends: impl DoubleEndedIterator<Item = TimeMs> + Clone,
+        window: Millis,
+        ends: impl DoubleEndedIterator<Item = Timestamp> + Clone,
     ) {
         let Some((first, last)) = ends.clone().next().zip(ends.clone().next_back()) else { return };
         let is_near =
-            |earlier: TimeMs, later: TimeMs| later.abs_diff(earlier) <= self.max_gap_ms as u64;
+            |earlier: Timestamp, later: Timestamp| later.abs_diff(earlier) <= self.max_gap;
         let is_one_run = is_near(first, last) || ends.clone().is_sorted_by(|a, b| is_near(*a, *b));
         if self.deleted.is_empty() && is_one_run {
-            self.add(window_ms, first, last);
+            self.add(window, first, last);
         } else {
-            ends.for_each(|end| self.add(window_ms, end, end));
+            ends.for_each(|end| self.add(window, end, end));
         }
     }
 
@@ -103,12 +96,12 @@ impl ActiveRanges {
         // After the completeness time, missing data does not mean that there were no spans.
         let until = self.complete_to.map_or(newest, |complete_to| complete_to.max(newest));
         for run in &self.runs {
-            let boundaries = Boundaries { window_ms: run.window_ms, cutoffs: self.cutoffs };
-            let first_end = self.cutoffs.window(WindowEnd(run.first_end)).0;
-            let last_end = self.cutoffs.window(WindowEnd(run.last_end)).0;
-            let idle_ms = self.idle_ms.max(boundaries.width_at(last_end));
+            let boundaries = Boundaries { window: run.window, cutoffs: self.cutoffs };
+            let first_end = self.cutoffs.window(WindowEnd::at(run.first_end)).timestamp();
+            let last_end = self.cutoffs.window(WindowEnd::at(run.last_end)).timestamp();
+            let idle = self.idle.max(boundaries.width_at(last_end));
             let first = first_end.saturating_sub(boundaries.width_at(first_end));
-            let last = last_end.saturating_add(idle_ms).min(until.max(last_end));
+            let last = last_end.saturating_add(idle).min(until.max(last_end));
             let begun = found.len();
             found.push(ActiveRange { boundaries, first, last: boundaries.at_or_before(last) });
             for deleted in self.deleted.iter().filter(|range| !range.contains(first_end)) {
@@ -119,19 +112,19 @@ impl ActiveRanges {
     }
 
     #[inline(never)]
-    fn begin_run(&mut self, window_ms: TimeMs, first_end: TimeMs, last_end: TimeMs) {
-        let of_deletes = self.deleted.iter().flat_map(|range| [range.from_ms, range.to_ms]);
-        let limits = of_deletes.chain([self.cutoffs.minutes_ms, self.cutoffs.raw_ms]);
-        let latest_end = limits.filter(|limit| *limit >= first_end).min().unwrap_or(TimeMs::MAX);
-        self.runs.push(Run { window_ms, first_end, last_end, latest_end });
+    fn begin_run(&mut self, window: Millis, first_end: Timestamp, last_end: Timestamp) {
+        let of_deletes = self.deleted.iter().flat_map(|range| [range.from, range.to]);
+        let limits = of_deletes.chain([self.cutoffs.minutes, self.cutoffs.raw]);
+        let latest_end = limits.filter(|limit| *limit >= first_end).min().unwrap_or(Timestamp::MAX);
+        self.runs.push(Run { window, first_end, last_end, latest_end });
     }
 }
 
 impl ActiveRange {
     /// The parts before and after a range.
     fn without(self, range: TimeRange) -> impl Iterator<Item = ActiveRange> {
-        let last = self.last.min(self.boundaries.at_or_before(range.from_ms));
-        let first = self.first.max(self.boundaries.after(range.to_ms));
+        let last = self.last.min(self.boundaries.at_or_before(range.from));
+        let first = self.first.max(self.boundaries.after(range.to));
         let parts = [ActiveRange { last, ..self }, ActiveRange { first, ..self }];
         parts.into_iter().filter(|part| part.first <= part.last)
     }

@@ -15,12 +15,13 @@ use tributary_model::{
     Exemplar, Exemplars, Family, Group, GroupId, Labels, METRIC_NAME, Metric, Naming, PEER,
     PEER_KIND,
 };
-use tributary_store::{GroupSelector, MatchOp, Matcher, View};
+use tributary_store::{GroupSelector, MatchOp, Matcher, TimeRange, View};
+use tributary_time::{Millis, Timestamp};
 
 use super::nodes::Wanted;
 use super::reading::ReadRequest;
 use super::{SpanSeries, store_error};
-use crate::source::{ExemplarSet, Selection, SeriesExemplars, SourceError, TimeMs};
+use crate::source::{ExemplarSet, Selection, SeriesExemplars, SourceError};
 
 /// The number of exemplars that are returned for an aggregate of calls to an address.
 const CALLS_PER_ADDRESS: usize = 10;
@@ -28,7 +29,6 @@ const CALLS_PER_ADDRESS: usize = 10;
 const MAX_CALLS: usize = 2_000_000;
 /// The number of a shard's groups whose exemplars of all minutes are in memory together.
 const GROUPS_PER_READ: usize = 128;
-const MINUTE_MS: TimeMs = 60_000;
 
 impl SpanSeries {
     pub(super) async fn read_call_exemplars(
@@ -77,13 +77,13 @@ async fn read_shard(
     calls: &AtomicUsize,
 ) -> tributary_disk::Result<Vec<SeriesExemplars>> {
     // An exemplar is stored under the end of its minute.
-    let to_ms = selection.end.saturating_add(MINUTE_MS - 1).div_euclid(MINUTE_MS) * MINUTE_MS;
-    let groups = Vec::from_iter(find_ends(view, selection, naming, to_ms).await?);
+    let to = selection.end.saturating_add(Millis::MINUTE - Millis::ONE).floor(Millis::MINUTE);
+    let groups = Vec::from_iter(find_ends(view, selection, naming, to).await?);
     let mut all = Vec::new();
     for page in groups.chunks(GROUPS_PER_READ) {
         let ids = Vec::from_iter(page.iter().map(|(id, _)| *id));
         let found = if calls.load(Ordering::Relaxed) < MAX_CALLS {
-            view.exemplars(&selection.tenant, &ids, selection.start, to_ms).await?
+            view.exemplars(&selection.tenant, &ids, selection.start, to).await?
         } else {
             // The names of the services are needed even without their exemplars.
             vec![Exemplars::default(); ids.len()]
@@ -103,7 +103,7 @@ async fn find_ends(
     view: &View,
     Selection { tenant, matchers, start, .. }: &Selection,
     naming: &Naming,
-    to_ms: TimeMs,
+    to: Timestamp,
 ) -> tributary_disk::Result<BTreeMap<GroupId, Arc<Group>>> {
     let equal = |name: &str, value: &str| {
         Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern")
@@ -112,9 +112,10 @@ async fn find_ends(
     let is_address = equal(PEER_KIND, "");
     let of_inbound = GroupSelector::new(&[&is_inbound], naming);
     let of_addresses = Vec::from_iter(matchers.iter().chain([&is_address]));
+    let range = TimeRange { from: *start, to };
     let (mut groups, mut outbound) = try_join(
-        view.find_groups(tenant, &of_inbound, (*start, to_ms)),
-        view.find_aggregates(tenant, &Family::Peers, &of_addresses, naming, (*start, to_ms)),
+        view.find_groups(tenant, &of_inbound, range),
+        view.find_aggregates(tenant, &Family::Peers, &of_addresses, naming, range),
     )
     .await?;
     // An overflow group has no peer.
@@ -138,7 +139,7 @@ fn series_of(group: &Group, exemplars: &Exemplars, naming: &Naming) -> Option<Se
             let id = |exemplar: &Exemplar| u64::from_be_bytes(exemplar.ids.span);
             exemplars = exemplars.select_nth_unstable_by_key(CALLS_PER_ADDRESS, id).0.to_vec();
         }
-        exemplars.sort_unstable_by_key(|exemplar| exemplar.end_ms);
+        exemplars.sort_unstable_by_key(|exemplar| exemplar.end);
         labels.set(PEER, address);
     }
     labels.set(&naming.service, &group.service);

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use tributary_model::{ExemplarsByGroup, PEER, SpanKind};
+use tributary_time::{Millis, Timestamp};
 
 use super::*;
 use crate::Callees;
-
-const HOUR_MS: i64 = 3_600_000;
 
 /// Calls to addresses, as the edges of their two ends send them.
 #[derive(Default)]
@@ -19,7 +18,7 @@ struct Calls {
 
 impl Calls {
     /// Adds a client span, and the server span of the callee if there is one.
-    fn add(&mut self, caller: &str, address: &str, callee: Option<&str>, end_ms: i64) {
+    fn add(&mut self, caller: &str, address: &str, callee: Option<&str>, end: Timestamp) {
         self.last_id += 1;
         let ids = SpanIds { trace: [1; 16], span: self.last_id.to_be_bytes() };
         let outbound = Group {
@@ -40,12 +39,12 @@ impl Calls {
             let id = group.id(&tenant);
             let owner = group.aggregate().map_or(id, |aggregate| aggregate.id(&tenant));
             let exemplars = self.exemplars.entry(tenant.clone()).or_default();
-            exemplars.entry(owner).or_default().add(Exemplar::for_call(ids, end_ms - 1));
+            exemplars.entry(owner).or_default().add(Exemplar::for_call(ids, end - Millis::ONE));
             let has_histogram = group.family.has_histogram();
             let groups = &mut self.deltas.tenant(&tenant).layout(layout.id(), &layout).groups;
             let content =
                 groups.entry(id).or_insert(GroupContent { group, windows: BTreeMap::new() });
-            let delta = content.windows.entry(WindowEnd(end_ms)).or_default();
+            let delta = content.windows.entry(WindowEnd::at(end)).or_default();
             delta.observe(&layout, 0);
             if !has_histogram {
                 delta.buckets.clear();
@@ -66,12 +65,12 @@ impl Calls {
             let entry = ProducerMessage::Exemplars { producer: producer(1), payload };
             assert_eq!(world.store.propose(ShardId(shard), entry).await, Ok(Ack::Applied));
         }
-        SpanSeries::new(world.store, Options::default(), Arc::new(ManualClock::at_ms(T)))
+        SpanSeries::new(world.store, Options::default(), Arc::new(ManualClock::at(T)))
     }
 }
 
 async fn callees(source: &SpanSeries, hours: i64) -> Callees {
-    let range = T - hours * HOUR_MS..T;
+    let range = T - hours * Millis::HOUR..T;
     let found = Callees::read(source, &Tenant::default(), &Naming::default(), range).await.unwrap();
     assert_eq!(found.warnings, [""; 0]);
     found
@@ -88,7 +87,12 @@ async fn the_pods_of_a_thousand_services_have_names() {
     let mut calls = Calls::default();
     for (service, pod) in pods() {
         let callee = format!("svc-{service}");
-        calls.add("web", &format!("pod-{service}-{pod}:1"), Some(&callee), T - pod * 60_000);
+        calls.add(
+            "web",
+            &format!("pod-{service}-{pod}:1"),
+            Some(&callee),
+            T - Millis::from_mins(pod),
+        );
     }
     let callees = callees(&calls.store().await, 1).await;
     for (service, pod) in pods() {
@@ -101,14 +105,14 @@ async fn the_pods_of_a_thousand_services_have_names() {
 async fn pods_that_ended_within_the_range_have_names() {
     let mut calls = Calls::default();
     for hour in 0..24 {
-        let end_ms = T - hour * HOUR_MS - 600_000;
+        let end = T - Millis::from_hours(hour) - Millis::from_mins(10);
         let pod = match hour {
             0..9 => "10.0.0.3",
             9 => "10.0.0.2",
             _ => "10.0.0.1",
         };
-        calls.add("web", pod, Some("cart"), end_ms);
-        calls.add("web", "api.example.com", None, end_ms);
+        calls.add("web", pod, Some("cart"), end);
+        calls.add("web", "api.example.com", None, end);
     }
     let source = calls.store().await;
     for source in [HalfElsewhere::of(&source), source] {

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use tributary_model::{Labels, Metric, Naming, NativeHistogram, SPAN_WEIGHT};
 use tributary_store::{CounterSum, GroupHistory};
+use tributary_time::Timestamp;
 
 use super::requested_series::GroupSeries;
 use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::native_column::NativeColumn;
 use crate::shared_histogram::SharedHistogram;
-use crate::source::{Series, TimeMs};
+use crate::source::Series;
 
 pub(super) struct CounterColumns<'a> {
     pub(super) history: &'a GroupHistory,
@@ -24,14 +25,14 @@ impl CounterColumns<'_> {
     /// Returns one series for each metric, all with the same timestamps.
     pub(super) fn series(
         self,
-        times: &Arc<[TimeMs]>,
-        complete_to: Option<TimeMs>,
+        times: &Arc<[Timestamp]>,
+        complete_to: Option<Timestamp>,
         memory: &MemoryCheck,
     ) -> Result<Vec<Series>, MemoryDenied> {
         let columns = self.values(times, memory)?;
         // Without a watermark no data is known to be complete; the engine then steps back as far as
         // it can.
-        let complete_to = Some(complete_to.unwrap_or(TimeMs::MIN));
+        let complete_to = Some(complete_to.unwrap_or(Timestamp::MIN));
         let series = |(of, (values, natives)): (&GroupSeries, _)| Series {
             labels: of.labels(self.base),
             times: times.clone(),
@@ -44,7 +45,7 @@ impl CounterColumns<'_> {
 
     fn values(
         &self,
-        times: &[TimeMs],
+        times: &[Timestamp],
         memory: &MemoryCheck,
     ) -> Result<Vec<(Vec<f64>, NativeColumn)>, MemoryDenied> {
         memory.check_more(self.metrics.len() * times.len() * size_of::<f64>())?;

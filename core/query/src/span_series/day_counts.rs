@@ -5,8 +5,8 @@ use tributary_model::{
     Family, Field, Group, Labels, LimitedLabel, METRIC_NAME, Naming, OVERFLOW, Tenant,
 };
 use tributary_proto::link::{CountRow, LabelSetCount, TenantCounts};
-use tributary_runtime::DAY_MS;
 use tributary_store::{DayBytes, View};
+use tributary_time::{Millis, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::reading::{present_bounds, used_bounds};
@@ -21,7 +21,7 @@ impl SpanSeries {
     pub async fn count_limited(
         view: &View,
         tenant: &Tenant,
-        day_ms: i64,
+        day: Timestamp,
         counts: &mut TenantCounts,
     ) -> Result<(), SourceError> {
         let visit = &mut |_, encoded: &[u8]| {
@@ -32,7 +32,7 @@ impl SpanSeries {
             }
             Ok(())
         };
-        view.visit_groups_of_day(tenant, day_ms, visit).await.map_err(store_error)
+        view.visit_groups_of_day(tenant, day, visit).await.map_err(store_error)
     }
 
     /// Adds all groups and stored series to `counts`. The index does not know their sizes, so all
@@ -41,7 +41,7 @@ impl SpanSeries {
         &self,
         view: &View,
         tenant: &Tenant,
-        day_ms: i64,
+        day: Timestamp,
         counts: &mut TenantCounts,
     ) -> Result<(), SourceError> {
         let naming = self.naming();
@@ -56,17 +56,17 @@ impl SpanSeries {
             set.add_to(&mut groups, first.as_deref());
             Ok(())
         };
-        view.visit_groups_of_day(tenant, day_ms, visit).await.map_err(store_error)?;
+        view.visit_groups_of_day(tenant, day, visit).await.map_err(store_error)?;
         let mut series = TenantCounts::default();
         let visit = &mut |_, encoded: &[u8]| {
             LabelSet::from_series(encoded, &naming.service).map(|set| set.add_to(&mut series, None))
         };
-        view.visit_series_of_day(tenant, day_ms, visit).await.map_err(store_error)?;
+        view.visit_series_of_day(tenant, day, visit).await.map_err(store_error)?;
 
         let mut days =
             view.daily_bytes().await.map_err(store_error)?.remove(tenant).unwrap_or_default();
         let DayBytes { raw, minutes, hours, exemplars, samples } =
-            days.remove(&(day_ms / DAY_MS)).unwrap_or_default();
+            days.remove(&((day - Timestamp::EPOCH) / Millis::DAY)).unwrap_or_default();
         for (part, bytes) in [(groups, raw + minutes + hours + exemplars), (series, samples)] {
             let label_sets = part.total.as_ref().map_or(1, |total| total.label_sets);
             counts.add(&part, bytes as f64 / label_sets as f64);

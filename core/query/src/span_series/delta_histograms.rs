@@ -13,6 +13,7 @@ use futures::future::try_join;
 use tokio::task::{consume_budget, yield_now};
 use tributary_model::{Family, Group, GroupId, HistogramPart, Labels, NativeHistogram, Tenant};
 use tributary_store::View;
+use tributary_time::Timestamp;
 
 use super::nodes::Wanted;
 use super::reading::{ReadRequest, Reading};
@@ -21,7 +22,7 @@ use super::shard_reader::ShardReader;
 use super::{SpanSeries, store_error};
 use crate::native_column::{NativeColumn, points_of};
 use crate::shared_histogram::SharedHistogram;
-use crate::source::{Selection, Series, SeriesSet, SourceError, TimeMs};
+use crate::source::{Selection, Series, SeriesSet, SourceError};
 
 const PART: &str = NativeHistogram::PART_LABEL;
 /// The number of histograms whose parts are looked up together. Each has about 300 possible ids.
@@ -162,12 +163,12 @@ fn by_histogram(parts: impl Iterator<Item = Series>) -> PartsByHistogram {
     by_histogram
 }
 
-fn are_all_parts(parts: &[Series], time: TimeMs) -> bool {
+fn are_all_parts(parts: &[Series], time: Timestamp) -> bool {
     NativeHistogram::are_all_parts(&values_at(parts, time))
 }
 
 /// The name of each part, with its latest value at this time.
-fn values_at(parts: &[Series], time: TimeMs) -> Vec<(&str, HistogramPart)> {
+fn values_at(parts: &[Series], time: Timestamp) -> Vec<(&str, HistogramPart)> {
     let value = |part: &Series| {
         let at = part.times.partition_point(|other| *other <= time).checked_sub(1)?;
         Some(match part.natives.get(at) {

@@ -1,8 +1,8 @@
 //! Plain selectors of OTLP's exponential histograms with delta temporality.
 
 use tributary_model::{Amount, HistogramPart, NativeHistogram, SPAN_WEIGHT};
-use tributary_runtime::DAY_MS;
 use tributary_store::ReadCounters;
+use tributary_time::{Millis, Timestamp};
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn labels(pod: &str) -> Labels {
 }
 
 /// The deltas that an edge makes of one export of a pod.
-pub(super) fn export(pod: &str, end_ms: i64, sent: &NativeHistogram) -> DeltaSet {
+pub(super) fn export(pod: &str, end: Timestamp, sent: &NativeHistogram) -> DeltaSet {
     let layout = Layout::default();
     let tenant = Tenant::default();
     let mut content = DeltaSet::default();
@@ -41,7 +41,7 @@ pub(super) fn export(pod: &str, end_ms: i64, sent: &NativeHistogram) -> DeltaSet
         let mut dimensions = labels(pod);
         dimensions.set(NativeHistogram::PART_LABEL, &name);
         let group = Group { family: Family::Otlp, dimensions, ..Group::default() };
-        let windows = [(WindowEnd(end_ms), delta)].into();
+        let windows = [(WindowEnd::at(end), delta)].into();
         let groups = &mut content.tenant(&tenant).layout(layout.id(), &layout).groups;
         groups.insert(group.id(&tenant), GroupContent { group, windows });
     }
@@ -49,12 +49,12 @@ pub(super) fn export(pod: &str, end_ms: i64, sent: &NativeHistogram) -> DeltaSet
 }
 
 fn source_of(world: &World, options: Options) -> SpanSeries {
-    SpanSeries::new(world.store.clone(), options, Arc::new(ManualClock::at_ms(T + 90_000)))
+    SpanSeries::new(world.store.clone(), options, Arc::new(ManualClock::at(T + secs(90))))
 }
 
 fn last_minute() -> Selection {
     let matchers = vec![Matcher::new(METRIC_NAME, MatchOp::Equal, "work").expect("valid")];
-    Selection { tenant: Tenant::default(), matchers, start: T, end: T + 60_000 }
+    Selection { tenant: Tenant::default(), matchers, start: T, end: T + secs(60) }
 }
 
 /// The latest histogram of the only series.
@@ -69,7 +69,7 @@ async fn latest(source: &SpanSeries) -> NativeHistogram {
 async fn the_parts_of_a_delta_histogram_are_read_as_one_series_on_any_node() {
     let sent = histogram(3, &Vec::from_iter((-200..200).map(|index| (index, 2.0))));
     let mut world = World::new().await;
-    world.ship(1, export("a", T + 10_000, &sent), T + 60_000).await;
+    world.ship(1, export("a", T + secs(10), &sent), T + secs(60)).await;
     let source = source_of(&world, Options::default());
     assert_eq!(latest(&source).await, sent);
     assert_eq!(latest(&HalfElsewhere::of(&source)).await, sent);
@@ -81,8 +81,8 @@ async fn buckets_keep_their_counts_however_long_ago_their_last_observation_was()
     let new = histogram(3, &[(0, 5.0)]);
     let all = NativeHistogram::weighted_sum(&[(&old, 1.0), (&new, 1.0)]).expect("same schema");
     let mut world = World::new().await;
-    world.ship(1, export("a", T - 21 * DAY_MS, &old), T).await;
-    world.ship(1, export("a", T + 10_000, &new), T + 60_000).await;
+    world.ship(1, export("a", T - 21 * Millis::DAY, &old), T).await;
+    world.ship(1, export("a", T + secs(10), &new), T + secs(60)).await;
     let source = source_of(&world, Options::default());
     for place in ["head", "rows"] {
         assert_eq!(latest(&source).await, all, "{place}");
@@ -97,8 +97,8 @@ async fn buckets_keep_their_counts_however_long_ago_their_last_observation_was()
 #[tokio::test]
 async fn an_old_coarse_export_stays_in_the_cumulative_histogram() {
     let mut world = World::new().await;
-    world.ship(1, export("a", T - 21 * DAY_MS, &histogram(1, &[(-113, 1.0)])), T).await;
-    world.ship(1, export("a", T + 10_000, &histogram(3, &[(-24, 100.0)])), T + 60_000).await;
+    world.ship(1, export("a", T - 21 * Millis::DAY, &histogram(1, &[(-113, 1.0)])), T).await;
+    world.ship(1, export("a", T + secs(10), &histogram(3, &[(-24, 100.0)])), T + secs(60)).await;
     let found = latest(&source_of(&world, Options::default())).await;
     assert_eq!((found.schema, found.positive), (1, vec![(-113, 1.0), (-6, 100.0)]));
 }
@@ -106,13 +106,13 @@ async fn an_old_coarse_export_stays_in_the_cumulative_histogram() {
 #[tokio::test]
 async fn pods_that_ended_on_earlier_days_are_not_read() {
     let sent = histogram(3, &[(0, 5.0)]);
-    let mut content = export("alive", T + 10_000, &sent);
-    content.merge(export("alive", T - 30 * DAY_MS, &histogram(3, &[(1000, 1.0)])));
+    let mut content = export("alive", T + secs(10), &sent);
+    content.merge(export("alive", T - 30 * Millis::DAY, &histogram(3, &[(1000, 1.0)])));
     for pod in 0..200 {
-        content.merge(export(&format!("ended-{pod}"), T - (2 + pod % 20) * DAY_MS, &sent));
+        content.merge(export(&format!("ended-{pod}"), T - (2 + pod % 20) * Millis::DAY, &sent));
     }
     let mut world = World::new().await;
-    world.ship(1, content, T + 60_000).await;
+    world.ship(1, content, T + secs(60)).await;
     world.store.checkpoint().await.expect("the disk is well");
     // The labels of the pods that have ended alone are beyond this limit.
     let source = source_of(&world, Options { max_points: 1000, ..Options::default() });
@@ -131,7 +131,9 @@ async fn pods_that_ended_on_earlier_days_are_not_read() {
     let of_parts = counters.get().rows;
     let tenant = Tenant::default();
     for view in &shards.views {
-        view.find_otlp_counters(&tenant, &[], (T - 31 * DAY_MS, T)).await.expect("answers");
+        view.find_otlp_counters(&tenant, &[], TimeRange { from: T - 31 * Millis::DAY, to: T })
+            .await
+            .expect("answers");
     }
     let of_index = counters.get().rows - of_parts;
     assert!(2 * of_parts < of_index, "{of_parts} rows, and {of_index} for a search");

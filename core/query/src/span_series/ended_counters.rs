@@ -1,6 +1,8 @@
 //! Warns of a difference of counters that misses spans, because series have begun or ended between
 //! its two times (decision 0116).
 
+use tributary_time::Millis;
+
 use super::SpanSeries;
 use super::nodes::with_retries;
 use super::sums::exact_name;
@@ -16,16 +18,15 @@ impl SpanSeries {
         &self,
         request: &ScanRequest,
     ) -> Result<Option<String>, SourceError> {
-        let ScanRequest { steps, offset, range_ms, ref matchers, .. } = *request;
+        let ScanRequest { steps, offset, range, ref matchers, .. } = *request;
         let Some(other) = request.options.compared_with.filter(|_| self.adds_up_counters(matchers))
         else {
             return Ok(None);
         };
         let own = Steps { start: steps.start - offset, end: steps.end - offset, ..steps };
         let end = own.last().max(other.last());
-        let whole =
-            SampleFunction::Increase { range_ms: end - own.start.min(other.start) + range_ms };
-        let latest = SampleFunction::Latest { lookback_ms: range_ms };
+        let whole = SampleFunction::Increase { range: end - own.start.min(other.start) + range };
+        let latest = SampleFunction::Latest { lookback: range };
         let mut known = None;
         let mut reads = vec![(own, latest), (other, latest), (Steps::instant(end), whole)];
         reads.dedup();
@@ -34,7 +35,7 @@ impl SpanSeries {
                 tenant: request.tenant.clone(),
                 matchers: matchers.clone(),
                 steps,
-                offset: 0,
+                offset: Millis::ZERO,
                 function,
                 aggregation: Some(Aggregation {
                     op: AggregateOp::Count,

@@ -9,13 +9,14 @@ use std::sync::Arc;
 
 use tributary_model::{Family, Labels, METRIC_NAME, Metric, SampleValue, Tenant};
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
 
 use super::SpanSeries;
 use super::sums::exact_name;
 use crate::native_column::NativeColumn;
 use crate::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Selection, Series,
-    SourceError, TimeMs,
+    SourceError,
 };
 use crate::steps::Steps;
 
@@ -25,9 +26,8 @@ const DEPLOYMENTS: &str = "DEPLOYMENTS";
 pub const VERSION: &str = "service_version";
 /// The label with the environment of a service, by its present name and by its older one.
 pub const ENVIRONMENTS: [&str; 2] = ["deployment_environment_name", "deployment_environment"];
-const MINUTE_MS: TimeMs = 60_000;
 /// A version is new if it had no spans in this time before, and another version had.
-const NEW_AFTER_MS: TimeMs = 60 * MINUTE_MS;
+const NEW_AFTER: Millis = Millis::HOUR;
 /// In a range of more steps, deployments are found to the hour.
 const MAX_STEPS: i64 = 2000;
 
@@ -36,9 +36,9 @@ pub struct Episode {
     /// They lack the name of the metric.
     pub labels: Labels,
     pub value: f64,
-    pub start_ms: TimeMs,
+    pub start: Timestamp,
     /// `None` while it goes on.
-    pub end_ms: Option<TimeMs>,
+    pub end: Option<Timestamp>,
 }
 
 /// For the name of each metric, the function that returns a tenant's episodes. No two of them have
@@ -63,10 +63,10 @@ impl SpanSeries {
             None if name == DEPLOYMENTS => Box::pin(self.deployments(selection)).await?,
             None => return Ok(Vec::new()),
         };
-        episodes.retain_mut(|Episode { labels, start_ms, end_ms, .. }| {
+        episodes.retain_mut(|Episode { labels, start, end, .. }| {
             labels.set(METRIC_NAME, name);
-            *start_ms <= selection.end
-                && end_ms.is_none_or(|end_ms| end_ms > selection.start)
+            *start <= selection.end
+                && end.is_none_or(|end| end > selection.start)
                 && Matcher::all_match(&selection.matchers, labels)
         });
         Ok(episodes)
@@ -78,26 +78,25 @@ impl SpanSeries {
         selection: &Selection,
     ) -> Result<Vec<Series>, SourceError> {
         let mut episodes = self.selected_episodes(selection).await?;
-        episodes.sort_by_key(|episode| episode.start_ms);
-        let mut by_labels = BTreeMap::<Labels, (Vec<TimeMs>, Vec<f64>)>::new();
+        episodes.sort_by_key(|episode| episode.start);
+        let mut by_labels = BTreeMap::<Labels, (Vec<Timestamp>, Vec<f64>)>::new();
         let mut points = 0;
-        for Episode { labels, value, start_ms, end_ms } in episodes {
-            let first_ms = start_ms.max(selection.start + 1);
-            let last_ms =
-                end_ms.map_or(self.clock.now_ms(), |end_ms| end_ms - 1).min(selection.end);
-            if first_ms > last_ms {
+        for Episode { labels, value, start, end } in episodes {
+            let first = start.max(selection.start + Millis::ONE);
+            let last = end.map_or(self.clock.now(), |end| end - Millis::ONE).min(selection.end);
+            if first > last {
                 continue;
             }
-            points += ((last_ms - first_ms) / MINUTE_MS) as usize + 2;
+            points += ((last - first) / Millis::MINUTE) as usize + 2;
             self.options.check_points(points)?;
             let (times, values) = by_labels.entry(labels).or_default();
-            let minutes = (first_ms.div_euclid(MINUTE_MS)..=last_ms.div_euclid(MINUTE_MS))
-                .map(|at| at * MINUTE_MS);
-            times.extend((first_ms == start_ms).then_some(start_ms));
-            times.extend(minutes.filter(|time_ms| *time_ms >= first_ms && *time_ms != start_ms));
+            let minutes =
+                Steps { start: first.floor(Millis::MINUTE), end: last, step: Millis::MINUTE };
+            times.extend((first == start).then_some(start));
+            times.extend(minutes.iter().filter(|time| *time >= first && *time != start));
             values.resize(times.len(), value);
-            if let Some(end_ms) = end_ms.filter(|end_ms| *end_ms <= selection.end) {
-                times.push(end_ms);
+            if let Some(end) = end.filter(|end| *end <= selection.end) {
+                times.push(end);
                 values.push(f64::from_bits(SampleValue::STALE_BITS));
             }
         }
@@ -115,10 +114,15 @@ impl SpanSeries {
     /// select the spans.
     async fn deployments(&self, selection: &Selection) -> Result<Vec<Episode>, SourceError> {
         let naming = &self.options.naming;
-        let end = selection.end.min(self.clock.now_ms());
-        let start = selection.start.max(0).saturating_sub(NEW_AFTER_MS + MINUTE_MS).min(end);
-        let step = if end - start > MAX_STEPS * MINUTE_MS { NEW_AFTER_MS } else { MINUTE_MS };
-        let steps = Steps { start: start.div_euclid(step) * step, end: end + step - 1, step };
+        let end = selection.end.min(self.clock.now());
+        let start = selection
+            .start
+            .max(Timestamp::EPOCH)
+            .saturating_sub(NEW_AFTER + Millis::MINUTE)
+            .min(end);
+        let step =
+            if end - start > MAX_STEPS * Millis::MINUTE { NEW_AFTER } else { Millis::MINUTE };
+        let steps = Steps { start: start.floor(step), end: end + step - Millis::ONE, step };
         self.options.check_points(steps.count())?;
         let is_of_spans = |matcher: &&Matcher| ![METRIC_NAME, VERSION].contains(&matcher.name());
         let mut matchers = Vec::from_iter(selection.matchers.iter().filter(is_of_spans).cloned());
@@ -138,8 +142,8 @@ impl SpanSeries {
             tenant: selection.tenant.clone(),
             matchers,
             steps,
-            offset: 0,
-            function: SampleFunction::Increase { range_ms: step },
+            offset: Millis::ZERO,
+            function: SampleFunction::Increase { range: step },
             aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(by) }),
             only_complete: false,
         };
@@ -150,7 +154,7 @@ impl SpanSeries {
             place.remove(VERSION);
             by_place.entry(place).or_default().push(version);
         }
-        let before = (NEW_AFTER_MS / step) as usize;
+        let before = (NEW_AFTER / step) as usize;
         let mut episodes = Vec::new();
         for versions in by_place.values() {
             for (labels, calls) in
@@ -161,13 +165,13 @@ impl SpanSeries {
                         calls[at - before..at].iter().rev().any(|calls| *calls > 0.0)
                     };
                     if !had_spans(calls) && versions.iter().any(|(_, other)| had_spans(other)) {
-                        let start_ms = steps.at(at) - step;
-                        let end_ms = Some(start_ms + MINUTE_MS);
+                        let start = steps.at(at) - step;
+                        let end = Some(start + Millis::MINUTE);
                         episodes.push(Episode {
                             labels: (*labels).clone(),
                             value: 1.0,
-                            start_ms,
-                            end_ms,
+                            start,
+                            end,
                         });
                     }
                 }

@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 
 use futures::future::{try_join, try_join_all};
 use tributary_model::{Exemplar, Exemplars, Family, GroupId, Labels, Metric, SampleExemplar};
-use tributary_store::{GroupSelector, MatchOp, Matcher, View};
+use tributary_store::{GroupSelector, MatchOp, Matcher, TimeRange, View};
+use tributary_time::{Millis, Timestamp};
 
 use super::nodes::Wanted;
 use super::reading::{ReadRequest, Reading};
 use super::requested_series::{GroupSeries, RequestedSeries};
 use super::{SpanSeries, store_error};
-use crate::source::{ExemplarSet, Selection, SeriesExemplars, SourceError, TimeMs};
+use crate::source::{ExemplarSet, Selection, SeriesExemplars, SourceError};
 
 /// The maximum number of exemplars in an answer, and so the maximum number of groups.
 const MAX_EXEMPLARS: usize = 10_000;
-const MINUTE_MS: TimeMs = 60_000;
 
 /// The groups that were found in a shard, with the labels that all series of a group share.
 type ShardGroups<'a> = (&'a View, Vec<(GroupId, Labels)>);
@@ -56,8 +56,8 @@ pub(super) async fn exemplars_in(
 ) -> Result<ExemplarSet, SourceError> {
     let mut answer = ExemplarSet::default();
     // Skip expired exemplars, so that they do not reduce the number of others.
-    let cutoff_ms = views.iter().map(|view| view.cutoffs(&selection.tenant).exemplars_ms).max();
-    let start = selection.start.max(cutoff_ms.unwrap_or_default());
+    let cutoff = views.iter().map(|view| view.cutoffs(&selection.tenant).exemplars).max();
+    let start = selection.start.max(cutoff.unwrap_or_default());
     let selection = &Selection { start, ..selection.clone() };
     add_stored(views, selection, &mut answer).await?;
     let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
@@ -71,20 +71,20 @@ pub(super) async fn exemplars_in(
     if groups > MAX_EXEMPLARS {
         return Err(SourceError::TooMuch(format!("exemplars of more than {MAX_EXEMPLARS} groups")));
     }
-    let length = selection.end.saturating_sub(selection.start);
-    let interval_ms = (length / (MAX_EXEMPLARS / groups) as TimeMs).max(MINUTE_MS);
-    if interval_ms > MINUTE_MS {
-        let minutes = interval_ms / MINUTE_MS;
+    let length = selection.end.saturating_since(selection.start);
+    let interval = (length / (MAX_EXEMPLARS / groups) as i64).max(Millis::MINUTE);
+    if interval > Millis::MINUTE {
+        let minutes = interval / Millis::MINUTE;
         answer.infos.push(format!(
                 "only the slowest exemplar of each {minutes} min is returned: select a shorter time range or fewer series to see more"
             ));
     }
     for (view, groups) in found {
         let ids: Vec<_> = groups.iter().map(|(id, _)| *id).collect();
-        let to_ms = selection.end.saturating_add(MINUTE_MS);
-        let histories = view.exemplars(&selection.tenant, &ids, selection.start, to_ms).await;
+        let to = selection.end.saturating_add(Millis::MINUTE);
+        let histories = view.exemplars(&selection.tenant, &ids, selection.start, to).await;
         for ((_, base), exemplars) in groups.iter().zip(histories.map_err(store_error)?) {
-            let exemplars = slowest_by_interval(&exemplars, selection, interval_ms);
+            let exemplars = slowest_by_interval(&exemplars, selection, interval);
             add_series(base, &exemplars, &metrics, reading, &mut answer.series);
         }
     }
@@ -116,9 +116,8 @@ async fn add_stored(
         {
             is_thinned |= points.len() > share;
             let chosen = points.iter().step_by(points.len().div_ceil(share).max(1));
-            let sample_exemplars = Vec::from_iter(
-                chosen.filter_map(|(time_ms, value)| Some((*time_ms, value.exemplar()?))),
-            );
+            let sample_exemplars =
+                Vec::from_iter(chosen.filter_map(|(time, value)| Some((*time, value.exemplar()?))));
             if !sample_exemplars.is_empty() {
                 labels.remove(label);
                 answer.series.push(SeriesExemplars {
@@ -141,9 +140,9 @@ async fn find_groups<'v>(
     reading: &Reading,
 ) -> Result<ShardGroups<'v>, SourceError> {
     let naming = &reading.naming;
-    let to_ms = end.saturating_add(MINUTE_MS);
+    let to = end.saturating_add(Millis::MINUTE);
     let selector = GroupSelector::new(&requested.store_matchers(), naming);
-    let groups = view.find_groups(tenant, &selector, (*start, to_ms)).await;
+    let groups = view.find_groups(tenant, &selector, TimeRange { from: *start, to }).await;
     let groups =
         groups.map_err(store_error)?.into_iter().filter(|(_, group)| group.family == Family::Spans);
     let named = groups.map(|(id, group)| (id, naming.labels(&group)));
@@ -180,16 +179,16 @@ fn add_series(
     }
 }
 
-/// Returns the slowest span of each interval of `interval_ms`.
+/// Returns the slowest span of each `interval`.
 fn slowest_by_interval(
     exemplars: &Exemplars,
     selection: &Selection,
-    interval_ms: TimeMs,
+    interval: Millis,
 ) -> Vec<Exemplar> {
-    let mut slowest = BTreeMap::<TimeMs, Exemplar>::new();
-    for (minute_ms, exemplar) in exemplars.iter() {
-        if selection.start < exemplar.end_ms && exemplar.end_ms <= selection.end {
-            let current = slowest.entry(minute_ms.div_euclid(interval_ms)).or_insert(*exemplar);
+    let mut slowest = BTreeMap::<Timestamp, Exemplar>::new();
+    for (minute, exemplar) in exemplars.iter() {
+        if selection.start < exemplar.end && exemplar.end <= selection.end {
+            let current = slowest.entry(minute.floor(interval)).or_insert(*exemplar);
             *current = *exemplar.max(current);
         }
     }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use tributary_model::{Feed, Tenant};
 use tributary_proto::EdgeId;
+use tributary_time::Timestamp;
 
 use super::SpanSeries;
 use super::lag::AwaitedData;
-use crate::source::{Selection, SourceError, TimeMs};
+use crate::source::{Selection, SourceError};
 
 #[derive(Clone, Debug, Default)]
 pub struct Freshness {
@@ -16,7 +17,7 @@ pub struct Freshness {
     /// Whether every shard has a caught-up replica that answers.
     pub has_all_shards: bool,
     /// When the reading began.
-    pub read_ms: TimeMs,
+    pub read_at: Timestamp,
 }
 
 #[derive(Clone, Debug)]
@@ -24,7 +25,7 @@ pub struct EdgeWatermark {
     pub edge: EdgeId,
     pub name: String,
     /// The lowest one over all shards.
-    pub watermark_ms: TimeMs,
+    pub watermark: Timestamp,
     pub is_awaited: bool,
     pub feed: Arc<Feed>,
 }
@@ -40,30 +41,34 @@ impl Freshness {
 
 impl SpanSeries {
     pub async fn freshness(&self) -> Result<Freshness, SourceError> {
-        let read_ms = self.clock.now_ms();
-        let nothing =
-            Selection { tenant: Tenant::default(), matchers: Vec::new(), start: 0, end: 0 };
+        let read_at = self.clock.now();
+        let nothing = Selection {
+            tenant: Tenant::default(),
+            matchers: Vec::new(),
+            start: Timestamp::EPOCH,
+            end: Timestamp::EPOCH,
+        };
         let shards =
             self.clone().ignoring_losses().open_shards_for(&nothing, AwaitedData::ALL).await?;
         let mut lowest = BTreeMap::new();
         for completeness in shards.completeness() {
-            for (producer, watermark_ms) in completeness.live.iter() {
-                let lowest = lowest.entry(producer.edge).or_insert(*watermark_ms);
-                *lowest = (*watermark_ms).min(*lowest);
+            for (producer, watermark) in completeness.live.iter() {
+                let lowest = lowest.entry(producer.edge).or_insert(*watermark);
+                *lowest = (*watermark).min(*lowest);
             }
         }
         let not_awaited = (self.options.not_awaited)();
-        let edges = lowest.into_iter().map(|(edge, watermark_ms)| EdgeWatermark {
+        let edges = lowest.into_iter().map(|(edge, watermark)| EdgeWatermark {
             edge,
             name: (self.options.edge_name)(edge),
-            watermark_ms,
+            watermark,
             is_awaited: !not_awaited.contains(&edge),
             feed: (self.options.feed)(edge),
         });
         Ok(Freshness {
             edges: edges.collect(),
             has_all_shards: shards.warnings.is_empty(),
-            read_ms,
+            read_at,
         })
     }
 

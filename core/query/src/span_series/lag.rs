@@ -14,18 +14,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_model::rfc3339;
 use tributary_proto::EdgeId;
 use tributary_store::Completeness;
+use tributary_time::{Millis, Timestamp};
 
 use super::Options;
 use super::fed_series::FedSeries;
-use crate::source::{MAX_HOLD_MS, Selection, TimeMs};
+use crate::source::{MAX_HOLD, Selection};
 
 /// With the default window and grace period, a watermark is up to 12 s behind the clock.
-const ON_TIME_MS: TimeMs = 15_000;
+const ON_TIME: Millis = Millis::from_secs(15);
 
 #[derive(Debug)]
 pub(super) struct Lag {
     /// The time up to which the answer is complete. `None` if a shard has no watermark yet.
-    pub(super) complete_to: Option<TimeMs>,
+    pub(super) complete_to: Option<Timestamp>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -33,30 +34,30 @@ pub(super) struct Lag {
 #[derive(Clone, Debug)]
 pub(super) struct AwaitedData {
     /// The latest time in the answer.
-    pub(super) requested_to: TimeMs,
+    pub(super) requested_to: Timestamp,
     /// The core that runs the query decides whether it waits for an earlier watermark.
-    pub(super) overdue_before: TimeMs,
+    pub(super) overdue_before: Timestamp,
     pub(super) not_awaited: BTreeSet<EdgeId>,
 }
 
 impl AwaitedData {
     /// Every watermark is relevant to this.
     pub(super) const ALL: Self = AwaitedData {
-        requested_to: TimeMs::MAX,
-        overdue_before: TimeMs::MIN,
+        requested_to: Timestamp::MAX,
+        overdue_before: Timestamp::MIN,
         not_awaited: BTreeSet::new(),
     };
 
-    pub(super) fn new(end: TimeMs, now_ms: TimeMs, not_awaited: BTreeSet<EdgeId>) -> Self {
-        let overdue_before = end.min(now_ms - ON_TIME_MS);
-        AwaitedData { requested_to: end.min(now_ms), overdue_before, not_awaited }
+    pub(super) fn new(end: Timestamp, now: Timestamp, not_awaited: BTreeSet<EdgeId>) -> Self {
+        let overdue_before = end.min(now - ON_TIME);
+        AwaitedData { requested_to: end.min(now), overdue_before, not_awaited }
     }
 
     /// Returns the time up to which a shard has the data of the edges that are on time, with only
     /// the watermarks that lag. So what a core sends about a shard does not grow with the number of
     /// edges.
     pub(super) fn relevant(&self, shard: &Completeness) -> Completeness {
-        let before = |time: TimeMs| {
+        let before = |time: Timestamp| {
             shard.live.iter().filter(move |(producer, watermark)| {
                 *watermark < time && !self.not_awaited.contains(&producer.edge)
             })
@@ -65,11 +66,11 @@ impl AwaitedData {
             BTreeSet::from_iter(before(self.overdue_before).map(|(producer, _)| producer.edge));
         let is_awaited = |edge| !self.not_awaited.contains(&edge) && !overdue.contains(&edge);
         // Release 0.1.0 sends no `overdue_before`, and expects the watermarks of its warnings.
-        let lagging_before = self.overdue_before.max(self.requested_to.saturating_sub(MAX_HOLD_MS));
+        let lagging_before = self.overdue_before.max(self.requested_to.saturating_sub(MAX_HOLD));
         let lagging = Vec::from_iter(before(lagging_before).copied());
         // Mostly none lags, and the default allocates nothing.
         let live = if lagging.is_empty() { Default::default() } else { lagging.into() };
-        Completeness { complete_to_ms: shard.for_awaited_edges(is_awaited), live }
+        Completeness { complete_to: shard.for_awaited_edges(is_awaited), live }
     }
 }
 
@@ -78,14 +79,14 @@ impl Lag {
     pub(super) fn of(
         shards: impl Iterator<Item = Completeness>,
         selection: &Selection,
-        now_ms: TimeMs,
+        now: Timestamp,
         options: &Options,
     ) -> Self {
-        let mut complete_to = Some(TimeMs::MAX);
-        let mut overdue = BTreeMap::<EdgeId, TimeMs>::new();
+        let mut complete_to = Some(Timestamp::MAX);
+        let mut overdue = BTreeMap::<EdgeId, Timestamp>::new();
         for completeness in shards {
             // `None` is less than any time.
-            complete_to = complete_to.min(completeness.complete_to_ms);
+            complete_to = complete_to.min(completeness.complete_to);
             for (producer, watermark) in completeness.live.iter() {
                 let slowest = overdue.entry(producer.edge).or_insert(*watermark);
                 *slowest = (*slowest).min(*watermark);
@@ -104,21 +105,21 @@ impl Lag {
         let own = std::slice::from_ref(matchers);
         let mut unhealed = (options.unhealed)(tenant);
         for (edge, watermark) in overdue {
-            if watermark < now_ms - MAX_HOLD_MS {
+            if watermark < now - MAX_HOLD {
                 unhealed.remove(&edge);
                 if feeds(edge, recorded_from.as_deref().unwrap_or(own)) {
-                    warnings.push(warning(&(options.edge_name)(edge), watermark, now_ms.min(*end)));
+                    warnings.push(warning(&(options.edge_name)(edge), watermark, now.min(*end)));
                 }
             } else if feeds(edge, own) {
                 complete_to = complete_to.min(Some(watermark));
             }
         }
-        for (edge, from_ms) in unhealed {
-            if from_ms <= *end && feeds(edge, recorded_from.as_deref().unwrap_or_default()) {
+        for (edge, from) in unhealed {
+            if from <= *end && feeds(edge, recorded_from.as_deref().unwrap_or_default()) {
                 warnings.push(format!(
                     "edge {} was late: its data since {} is missing from this answer until the rules are evaluated again",
                     (options.edge_name)(edge),
-                    rfc3339::format(from_ms),
+                    rfc3339::format(from),
                 ));
             }
         }
@@ -126,13 +127,13 @@ impl Lag {
     }
 }
 
-fn warning(edge: &str, watermark: TimeMs, requested_to: TimeMs) -> String {
-    if watermark == TimeMs::MIN {
+fn warning(edge: &str, watermark: Timestamp, requested_to: Timestamp) -> String {
+    if watermark == Timestamp::MIN {
         return format!(
             "edge {edge} has not sent a watermark yet: its latest data may be missing from this answer"
         );
     }
-    let behind_s = requested_to.saturating_sub(watermark) / 1000;
+    let behind_s = requested_to.saturating_since(watermark).as_secs();
     format!("edge {edge} is {behind_s} s behind: its data since then is missing from this answer")
 }
 
@@ -146,7 +147,7 @@ mod tests {
     use super::*;
     use crate::parse_selector;
 
-    const NOW_MS: TimeMs = 1_000_000;
+    const NOW: Timestamp = Timestamp::from_secs(1000);
     const CALLS: &str = "llm_traces_span_metrics_calls_total";
 
     fn producer(edge: u8) -> ProducerId {
@@ -162,14 +163,17 @@ mod tests {
         feed.add(&shop, FeedKind::Samples, &[("__name__", "up"), ("job", "node")]);
         let feed = Arc::new(feed);
         let options = Options { feed: Arc::new(move |_| feed.clone()), ..Options::default() };
-        let live = [(producer(1), NOW_MS - 5000), (producer(2), NOW_MS - 1000 * behind_s)];
-        let shard = Completeness { complete_to_ms: Some(live[1].1), live: live.into() };
+        let live = [
+            (producer(1), NOW - Millis::from_secs(5)),
+            (producer(2), NOW - Millis::from_secs(behind_s)),
+        ];
+        let shard = Completeness { complete_to: Some(live[1].1), live: live.into() };
         let tenant = Tenant::new(tenant).unwrap();
         let matchers = parse_selector(selector).unwrap();
-        let selection = Selection { tenant, matchers, start: 0, end: NOW_MS };
-        let relevant = AwaitedData::new(NOW_MS, NOW_MS, BTreeSet::new()).relevant(&shard);
-        let lag = Lag::of([relevant].into_iter(), &selection, NOW_MS, &options);
-        ((NOW_MS - lag.complete_to.unwrap()) / 1000, !lag.warnings.is_empty())
+        let selection = Selection { tenant, matchers, start: Timestamp::EPOCH, end: NOW };
+        let relevant = AwaitedData::new(NOW, NOW, BTreeSet::new()).relevant(&shard);
+        let lag = Lag::of([relevant].into_iter(), &selection, NOW, &options);
+        ((NOW - lag.complete_to.unwrap()).as_secs(), !lag.warnings.is_empty())
     }
 
     #[test]
@@ -193,12 +197,13 @@ mod tests {
 
     #[test]
     fn core_of_the_first_release_gets_the_watermarks_that_it_expects() {
-        let live = [(producer(1), 10), (producer(2), 20), (producer(3), 30)];
-        let shard = Completeness { complete_to_ms: Some(10), live: live.into() };
-        for (requested_to, lagging) in [(30, &[][..]), (30 + MAX_HOLD_MS, &live[1..2])] {
+        let at = Timestamp::from_ms;
+        let live = [(producer(1), at(10)), (producer(2), at(20)), (producer(3), at(30))];
+        let shard = Completeness { complete_to: Some(at(10)), live: live.into() };
+        for (requested_to, lagging) in [(at(30), &[][..]), (at(30) + MAX_HOLD, &live[1..2])] {
             let not_awaited = [producer(1).edge].into();
             let awaited = AwaitedData { requested_to, not_awaited, ..AwaitedData::ALL };
-            let expected = Completeness { complete_to_ms: Some(20), live: lagging.into() };
+            let expected = Completeness { complete_to: Some(at(20)), live: lagging.into() };
             assert_eq!(awaited.relevant(&shard), expected);
         }
         assert_eq!(AwaitedData::ALL.relevant(&shard), shard);

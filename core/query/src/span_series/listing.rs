@@ -69,7 +69,7 @@ pub(super) async fn listing_in(
     limit: usize,
 ) -> Result<PartOfListing, SourceError> {
     let tenant = &selection.tenant;
-    let range = TimeRange { from_ms: selection.start, to_ms: selection.end };
+    let range = TimeRange { from: selection.start, to: selection.end };
     let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
     let selector = &selector_key(selection, reading);
     let request =
@@ -92,10 +92,7 @@ pub(super) async fn listing_in(
     if requested.any_span_metric() {
         of_deltas.push((span_metrics, requested.group_matchers()));
     }
-    let with_delta_range = |view| {
-        let (from_ms, to_ms) = delta_range(view, selection, reading);
-        (view, TimeRange { from_ms, to_ms })
-    };
+    let with_delta_range = |view| (view, delta_range(view, selection, reading));
     let shards = Vec::from_iter(views.iter().map(with_delta_range));
     for (data, matchers) in of_deltas {
         listing.merge(list(&shards, request(data, matchers)).await.map_err(store_error)?);
@@ -133,7 +130,7 @@ pub(super) async fn has_stored_metric(
     selection: &Selection,
     name: &str,
 ) -> Result<bool, SourceError> {
-    let range = TimeRange { from_ms: selection.start, to_ms: selection.end };
+    let range = TimeRange { from: selection.start, to: selection.end };
     let has_name = Matcher::new(METRIC_NAME, MatchOp::Equal, name).expect("it is no pattern");
     let request = ListingRequest {
         tenant: &selection.tenant,

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use tributary_model::{
     Metadata, NativeHistogram, PEER, SampleExemplar, SeriesContent, SeriesId, SpanKind,
 };
-use tributary_runtime::DAY_MS;
 use tributary_store::{Listing, ReadCounters, ReadCounts};
+use tributary_time::{Millis, Timestamp};
 
 use super::delta_histograms::export;
 use super::*;
 use crate::parse_selectors;
 use crate::span_series::listing::listing_in;
 
-const NOW: i64 = T + 600_000;
+const NOW: Timestamp = T.saturating_add(Millis::from_mins(10));
 const SERVICES: &str = r#"{service_name!=""}"#;
 
 fn pairs(pairs: &[(&str, &str)]) -> Labels {
@@ -25,14 +25,14 @@ fn group(service: &str) -> Group {
 }
 
 /// One span of each group.
-fn spans(groups: impl IntoIterator<Item = Group>, end_ms: i64) -> DeltaSet {
+fn spans(groups: impl IntoIterator<Item = Group>, end: Timestamp) -> DeltaSet {
     let tenant = Tenant::default();
     let layout = Layout::default();
     let mut content = DeltaSet::default();
     for group in groups {
         let mut delta = Delta::default();
         delta.observe(&layout, 1_000_000);
-        let windows = [(WindowEnd(end_ms), delta)].into();
+        let windows = [(WindowEnd::at(end), delta)].into();
         let groups = &mut content.tenant(&tenant).layout(layout.id(), &layout).groups;
         groups.insert(group.id(&tenant), GroupContent { group, windows });
     }
@@ -40,12 +40,12 @@ fn spans(groups: impl IntoIterator<Item = Group>, end_ms: i64) -> DeltaSet {
 }
 
 /// One sample of each series.
-fn samples(series: impl IntoIterator<Item = Labels>, time_ms: i64) -> DeltaSet {
+fn samples(series: impl IntoIterator<Item = Labels>, time: Timestamp) -> DeltaSet {
     let tenant = Tenant::default();
     let mut content = DeltaSet::default();
     for labels in series {
         let id = SeriesId::from_labels(&tenant, &labels);
-        let points = [(time_ms, 1.0.into())].into();
+        let points = [(time, 1.0.into())].into();
         content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
     }
     content
@@ -56,7 +56,7 @@ fn up(service: &str) -> Labels {
 }
 
 /// Groups whose labels get the prefix `exported_`, or compete with those of other groups.
-fn conflicts(time_ms: i64) -> DeltaSet {
+fn conflicts(time: Timestamp) -> DeltaSet {
     let of_service = |number| {
         let plain = group(&format!("s{number}"));
         let dimensions = pairs(&[("region", "the span's"), ("http_route", "/other")]);
@@ -66,11 +66,11 @@ fn conflicts(time_ms: i64) -> DeltaSet {
             Group { external: pairs(&[("service_name", "edge")]), ..plain },
         ]
     };
-    spans((0..12).flat_map(of_service), time_ms)
+    spans((0..12).flat_map(of_service), time)
 }
 
 /// Groups of all families, and visible and hidden series.
-fn variety(suffix: &str, time_ms: i64) -> DeltaSet {
+fn variety(suffix: &str, time: Timestamp) -> DeltaSet {
     let mut groups = Vec::new();
     let mut series = Vec::new();
     // There are enough of them for most shards to have several kinds.
@@ -95,15 +95,15 @@ fn variety(suffix: &str, time_ms: i64) -> DeltaSet {
     let dimensions = pairs(&[(METRIC_NAME, "sold_total"), ("region", "shop")]);
     groups.push(Group { family: Family::Otlp, dimensions, ..Group::default() });
     let histogram = NativeHistogram { count: 1.0, positive: vec![(0, 1.0)], ..Default::default() };
-    let mut content = spans(groups, time_ms);
-    content.merge(samples(series, time_ms));
-    content.merge(export(&format!("pod{suffix}"), time_ms, &histogram));
+    let mut content = spans(groups, time);
+    content.merge(samples(series, time));
+    content.merge(export(&format!("pod{suffix}"), time, &histogram));
     content
 }
 
 fn source_of(world: &World) -> SpanSeries {
     let options = Options { has_service_graph: true, ..Options::default() };
-    SpanSeries::new(world.store.clone(), options, Arc::new(ManualClock::at_ms(NOW)))
+    SpanSeries::new(world.store.clone(), options, Arc::new(ManualClock::at(NOW)))
 }
 
 fn matchers(selector: &str) -> Vec<Matcher> {
@@ -113,7 +113,7 @@ fn matchers(selector: &str) -> Vec<Matcher> {
     parse_selectors(&[selector]).expect("valid").remove(0)
 }
 
-fn selection(selector: &str, start: i64, end: i64) -> Selection {
+fn selection(selector: &str, start: Timestamp, end: Timestamp) -> Selection {
     Selection { tenant: Tenant::default(), matchers: matchers(selector), start, end }
 }
 
@@ -131,7 +131,7 @@ async fn list(
     source.labels(&request).await.expect("answers").listing
 }
 
-async fn services(world: &World, selector: &str, start: i64, end: i64) -> Vec<String> {
+async fn services(world: &World, selector: &str, start: Timestamp, end: Timestamp) -> Vec<String> {
     let selection = selection(selector, start, end);
     let source = source_of(world);
     let listed = list(&source, &selection, &values("service_name"), usize::MAX).await.into_texts();
@@ -155,7 +155,7 @@ async fn reads(world: &World, selector: &str, subject: ListingSubject, limit: us
     counters.get()
 }
 
-async fn delete(world: &World, id: u128, service: &str, from_ms: i64, to_ms: i64) {
+async fn delete(world: &World, id: u128, service: &str, from: Timestamp, to: Timestamp) {
     let matchers = matchers(&format!("{{service_name='{service}'}}"));
     let deletion = DeleteRequest {
         id: DeleteId(id),
@@ -163,7 +163,7 @@ async fn delete(world: &World, id: u128, service: &str, from_ms: i64, to_ms: i64
         groups: Some(matchers.clone()),
         naming: Naming::default(),
         series: matchers,
-        range: TimeRange { from_ms, to_ms },
+        range: TimeRange { from, to },
     };
     world.store.delete(deletion).await.expect("every shard answers");
 }
@@ -216,16 +216,16 @@ async fn assert_listings_follow_the_series(world: &World, has_conflicts: bool) {
 #[tokio::test]
 async fn listings_of_the_head_have_the_labels_of_the_selected_series() {
     let mut world = World::new().await;
-    world.ship(1, variety("", T + 10_000), T + 30_000).await;
-    world.ship(1, conflicts(T + 10_000), T + 30_000).await;
+    world.ship(1, variety("", T + secs(10)), T + secs(30)).await;
+    world.ship(1, conflicts(T + secs(10)), T + secs(30)).await;
     assert_listings_follow_the_series(&world, true).await;
 }
 
 #[tokio::test]
 async fn listings_of_the_index_have_the_labels_of_the_selected_series() {
     let mut world = World::new().await;
-    world.ship(1, variety("", T + 10_000), T + 10_000).await;
-    world.ship(1, variety("-old", T - 2 * DAY_MS), T + 30_000).await;
+    world.ship(1, variety("", T + secs(10)), T + secs(10)).await;
+    world.ship(1, variety("-old", T - 2 * Millis::DAY), T + secs(30)).await;
     world.store.checkpoint().await.expect("the disk is well");
     assert_listings_follow_the_series(&world, false).await;
 }
@@ -233,23 +233,23 @@ async fn listings_of_the_index_have_the_labels_of_the_selected_series() {
 #[tokio::test]
 async fn listings_of_the_index_follow_conflicts_and_deletes() {
     let mut world = World::new().await;
-    world.ship(1, variety("", T + 10_000), T + 30_000).await;
-    world.ship(1, conflicts(T + 10_000), T + 30_000).await;
+    world.ship(1, variety("", T + secs(10)), T + secs(30)).await;
+    world.ship(1, conflicts(T + secs(10)), T + secs(30)).await;
     world.store.checkpoint().await.expect("the disk is well");
-    delete(&world, 1, "s3", i64::MIN, i64::MAX).await;
+    delete(&world, 1, "s3", Timestamp::MIN, Timestamp::MAX).await;
     assert_listings_follow_the_series(&world, true).await;
 }
 
 #[tokio::test]
 async fn listings_read_no_samples_and_no_windows() {
     let mut world = World::new().await;
-    world.ship(1, variety("", T + 10_000), T + 10_000).await;
-    world.ship(1, conflicts(T + 10_000), T + 10_000).await;
+    world.ship(1, variety("", T + secs(10)), T + secs(10)).await;
+    world.ship(1, conflicts(T + secs(10)), T + secs(10)).await;
     world.store.checkpoint().await.expect("the disk is well");
-    world.ship(1, variety("-new", T + 20_000), T + 20_000).await;
+    world.ship(1, variety("-new", T + secs(20)), T + secs(20)).await;
     // A delete of another day changes nothing about that.
-    world.ship(1, variety("", T - 2 * DAY_MS), T + 20_000).await;
-    delete(&world, 1, "s1", i64::MIN, T - DAY_MS).await;
+    world.ship(1, variety("", T - 2 * Millis::DAY), T + secs(20)).await;
+    delete(&world, 1, "s1", Timestamp::MIN, T - Millis::DAY).await;
     let subjects = [ListingSubject::Names, ListingSubject::Series];
     let mut all_rows = 0;
     for subject in subjects.into_iter().chain([METRIC_NAME, "service_name", "region"].map(values)) {
@@ -271,8 +271,8 @@ async fn names_and_values_need_no_labels_and_a_limit_ends_a_listing_of_series() 
     let groups = pods.iter().map(|pod| Group { dimensions: pairs(&[("pod", pod)]), ..group("a") });
     let series = pods.iter().map(|pod| pairs(&[(METRIC_NAME, "up"), ("pod", pod)]));
     let mut world = World::new().await;
-    world.ship(1, spans(groups, T + 10_000), T + 10_000).await;
-    world.ship(1, samples(series, T + 10_000), T + 10_000).await;
+    world.ship(1, spans(groups, T + secs(10)), T + secs(10)).await;
+    world.ship(1, samples(series, T + secs(10)), T + secs(10)).await;
     world.store.checkpoint().await.expect("the disk is well");
     // Both kinds have a part in each shard, of which three rows are read.
     let of_index = 2 * 3 * u64::from(world.store.shards());
@@ -294,9 +294,9 @@ async fn a_repeated_listing_reads_only_what_is_new_and_misses_nothing() {
     let mut world = World::new().await;
     let mut expected = Vec::new();
     for (number, service) in (1..).zip(["a", "b", "c", "d", "e", "f"]) {
-        let mut content = spans([group(service)], T + 10_000);
-        content.merge(samples([up(&format!("{service}-stored"))], T + 10_000));
-        world.ship(number, content, T + 60_000).await;
+        let mut content = spans([group(service)], T + secs(10));
+        content.merge(samples([up(&format!("{service}-stored"))], T + secs(10)));
+        world.ship(number, content, T + secs(60)).await;
         expected.extend([service.to_owned(), format!("{service}-stored")]);
         // New entries are in the head, in a part of the index, or in one after the other.
         if number % 3 != 0 {
@@ -307,9 +307,9 @@ async fn a_repeated_listing_reads_only_what_is_new_and_misses_nothing() {
             assert_eq!(services(&world, SERVICES, T, NOW).await, expected);
         }
     }
-    assert!(services(&world, SERVICES, T - 3 * DAY_MS, T - 2 * DAY_MS).await.is_empty());
+    assert!(services(&world, SERVICES, T - 3 * Millis::DAY, T - 2 * Millis::DAY).await.is_empty());
 
-    world.ship(7, spans([group("g")], T + 10_000), T + 60_000).await;
+    world.ship(7, spans([group("g")], T + secs(10)), T + secs(60)).await;
     let read = async || reads(&world, SERVICES, values("service_name"), usize::MAX).await;
     assert!(read().await.head_bytes > 0);
     assert_eq!(read().await, ReadCounts::default());
@@ -318,13 +318,13 @@ async fn a_repeated_listing_reads_only_what_is_new_and_misses_nothing() {
 #[tokio::test]
 async fn a_listing_has_the_whole_days_of_its_range() {
     let mut world = World::new().await;
-    for (service, time_ms) in [("today", T - 7_200_000), ("yesterday", T - DAY_MS)] {
-        world.ship(1, spans([group(service)], time_ms), T).await;
-        world.ship(1, samples([up(service)], time_ms), T).await;
+    for (service, time) in [("today", T - Millis::from_hours(2)), ("yesterday", T - Millis::DAY)] {
+        world.ship(1, spans([group(service)], time), T).await;
+        world.ship(1, samples([up(service)], time), T).await;
     }
     for selector in [CALLS, "up"] {
         assert_eq!(services(&world, selector, T, NOW).await, ["today"]);
-        assert_eq!(services(&world, selector, T - DAY_MS, NOW).await, ["today", "yesterday"]);
+        assert_eq!(services(&world, selector, T - Millis::DAY, NOW).await, ["today", "yesterday"]);
     }
 }
 
@@ -333,22 +333,25 @@ async fn a_series_is_listed_as_long_as_deletes_leave_it_data() {
     for is_written in [false, true] {
         let mut world = World::new().await;
         let all = ["around", "back", "gone", "kept", "partly"];
-        for time_ms in [T + 10_000, T + 100_000] {
-            world.ship(1, spans(all.map(group), time_ms), time_ms).await;
-            world.ship(1, samples(all.map(up), time_ms), time_ms).await;
+        for time in [T + secs(10), T + secs(100)] {
+            world.ship(1, spans(all.map(group), time), time).await;
+            world.ship(1, samples(all.map(up), time), time).await;
         }
         if is_written {
             world.store.checkpoint().await.expect("the disk is well");
         }
-        delete(&world, 1, "around", T, T + 200_000).await;
-        delete(&world, 2, "back", i64::MIN, i64::MAX).await;
-        delete(&world, 3, "gone", i64::MIN, i64::MAX).await;
-        delete(&world, 4, "partly", T + 50_000, NOW).await;
-        world.ship(1, spans([group("back")], T + 110_000), T + 110_000).await;
-        world.ship(1, samples([up("back")], T + 110_000), T + 110_000).await;
+        delete(&world, 1, "around", T, T + secs(200)).await;
+        delete(&world, 2, "back", Timestamp::MIN, Timestamp::MAX).await;
+        delete(&world, 3, "gone", Timestamp::MIN, Timestamp::MAX).await;
+        delete(&world, 4, "partly", T + secs(50), NOW).await;
+        world.ship(1, spans([group("back")], T + secs(110)), T + secs(110)).await;
+        world.ship(1, samples([up("back")], T + secs(110)), T + secs(110)).await;
         for selector in [CALLS, "up"] {
-            assert_eq!(services(&world, selector, 0, NOW).await, ["back", "kept", "partly"]);
-            assert_eq!(services(&world, selector, T + 50_000, NOW).await, ["back", "kept"]);
+            assert_eq!(
+                services(&world, selector, Timestamp::EPOCH, NOW).await,
+                ["back", "kept", "partly"]
+            );
+            assert_eq!(services(&world, selector, T + secs(50), NOW).await, ["back", "kept"]);
         }
     }
 }

@@ -74,6 +74,7 @@ use tributary_proto::link::Levels;
 use tributary_proto::{EdgeId, OtherNodes};
 use tributary_runtime::Clock;
 use tributary_store::{ListingSubject, Matcher, ReadBudget, ShardFailure, StoreHandle, View};
+use tributary_time::Timestamp;
 
 use self::cost::Cost;
 pub use self::episodes::{ENVIRONMENTS, Episode, EpisodeSources, VERSION};
@@ -98,7 +99,7 @@ use crate::report::{TARGET, current_counters};
 use crate::scan::Output;
 use crate::source::{
     AggregateRequest, AggregatedSeries, ExemplarSet, LabelsRequest, ListedLabels, ScanRequest,
-    ScanResult, Selection, Series, SeriesSet, SeriesSource, SourceError, SpanSource, TimeMs,
+    ScanResult, Selection, Series, SeriesSet, SeriesSource, SourceError, SpanSource,
 };
 
 /// How long a sum of rates that is compared with a low number goes on after its last delta.
@@ -183,9 +184,9 @@ pub type EdgesOfTenant = Arc<dyn Fn(&Tenant) -> BTreeSet<EdgeId> + Send + Sync>;
 pub type NotAwaited = Arc<dyn Fn() -> BTreeSet<EdgeId> + Send + Sync>;
 pub type EdgeName = Arc<dyn Fn(EdgeId) -> String + Send + Sync>;
 pub type EdgeFeed = Arc<dyn Fn(EdgeId) -> Arc<Feed> + Send + Sync>;
-pub type UnhealedOutages = Arc<dyn Fn(&Tenant) -> BTreeMap<EdgeId, i64> + Send + Sync>;
+pub type UnhealedOutages = Arc<dyn Fn(&Tenant) -> BTreeMap<EdgeId, Timestamp> + Send + Sync>;
 pub type RecordedFrom = Arc<dyn Fn(&Tenant, &[Matcher]) -> Option<Vec<Vec<Matcher>>> + Send + Sync>;
-pub type LossWarnings = Arc<dyn Fn(&Tenant, i64, i64) -> Vec<String> + Send + Sync>;
+pub type LossWarnings = Arc<dyn Fn(&Tenant, Timestamp, Timestamp) -> Vec<String> + Send + Sync>;
 pub type ChargeTenant = Arc<dyn Fn(&Tenant) + Send + Sync>;
 pub type WrapTask = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;
 
@@ -201,7 +202,7 @@ pub struct SpanSeries {
     /// Whether each shard is read by its leader, even if this node could read it.
     is_shared: bool,
     /// See `ScanOptions::held_at`.
-    held_at: Option<TimeMs>,
+    held_at: Option<Timestamp>,
     history: Arc<HistoryCaches>,
     /// See [`SpanSeries::without_old_series`].
     ignores_old_series: bool,
@@ -212,7 +213,7 @@ pub struct SpanSeries {
     /// Whether stored series are left out, because they have the name of a span metric.
     has_only_spans: bool,
     /// Sums of tokens leave out those before this time, at which a price changes.
-    tokens_since_ms: Option<TimeMs>,
+    tokens_since: Option<Timestamp>,
 }
 
 /// The series of some shards.
@@ -238,7 +239,7 @@ impl SpanSeries {
             shared_ranges: None,
             cutover: Cutover::Disabled,
             has_only_spans: false,
-            tokens_since_ms: None,
+            tokens_since: None,
         }
     }
 
@@ -309,7 +310,7 @@ impl SpanSeries {
         answer.series.extend(self.read_episodes(selection).await?);
         let of_spans = answer.series.iter().filter(|series| series.complete_to.is_some());
         // The parts of histograms also have a sample at the start, which is not in the range.
-        let is_in_range = |time: &&i64| **time > selection.start;
+        let is_in_range = |time: &&Timestamp| **time > selection.start;
         let first = of_spans.filter_map(|series| series.times.iter().find(is_in_range)).min();
         if let Some(first) = first {
             answer.infos = resolution::infos(shards.cutoffs(selection), *first, selection.end);
@@ -413,10 +414,10 @@ impl SeriesSource for SpanSeries {
         }
     }
 
-    async fn complete_to(&self, selection: &Selection) -> Result<Option<TimeMs>, SourceError> {
+    async fn complete_to(&self, selection: &Selection) -> Result<Option<Timestamp>, SourceError> {
         let shards = with_retries(|| Box::pin(self.open_shards(selection, Wanted::Deltas))).await?;
         // Without a watermark, nothing is known to be complete.
-        Ok(Some(shards.complete_to.unwrap_or(TimeMs::MIN)))
+        Ok(Some(shards.complete_to.unwrap_or(Timestamp::MIN)))
     }
 
     async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {

@@ -6,21 +6,22 @@ use std::sync::Arc;
 
 use tributary_model::{Layout, Metric, Naming, Tenant};
 use tributary_store::View;
+use tributary_time::{Millis, Timestamp};
 
-use crate::source::{Selection, TimeMs};
+use crate::source::Selection;
 
 #[derive(Clone, Debug)]
 pub(super) struct Reading {
     pub(super) naming: Naming,
     /// How long a group's series continue after its last delta. With 0, it does not matter at which
     /// steps without spans they have values.
-    pub(super) idle_ms: TimeMs,
+    pub(super) idle: Millis,
     /// The time up to which all shards are complete.
-    pub(super) complete_to: Option<TimeMs>,
+    pub(super) complete_to: Option<Timestamp>,
     /// Sums are computed as if they were complete only up to this time.
-    pub(super) held_at: Option<TimeMs>,
+    pub(super) held_at: Option<Timestamp>,
     /// Spans before this time do not count in sums: see `Cutover::At`, and the changes of prices.
-    pub(super) first_counted_ms: Option<TimeMs>,
+    pub(super) first_counted: Option<Timestamp>,
     /// Whether a counter keeps its value until the next rollup. In release 0.1.0 it does so only for
     /// the lookback, and a sum must not have the parts of only some cores.
     pub(super) fills_rollups: bool,
@@ -46,10 +47,10 @@ impl Reading {
         let naming = naming.clone();
         Reading {
             naming,
-            idle_ms: 0,
+            idle: Millis::ZERO,
             complete_to: None,
             held_at: None,
-            first_counted_ms: None,
+            first_counted: None,
             fills_rollups: false,
             bounds_ns: Arc::default(),
             only_stored: true,
@@ -64,34 +65,35 @@ impl Reading {
 
     /// A layout with the present bounds. Its fine buckets are those of the query's fine histograms.
     pub(super) fn layout(&self) -> Layout {
-        Layout::new(Layout::MIN_WINDOW_MS, self.bounds_ns.to_vec())
-            .expect("the bounds were checked")
+        Layout::new(Layout::MIN_WINDOW, self.bounds_ns.to_vec()).expect("the bounds were checked")
     }
 }
 
 /// The bounds of a layout, and when a shard last received a batch with it.
-pub(super) type UsedBounds = (TimeMs, Vec<u64>);
+pub(super) type UsedBounds = (Timestamp, Vec<u64>);
 
 /// Bounds stay present for this long after others have taken their place. Otherwise the `le` values
 /// would change all the time while edges have different configurations.
-const OVERLAP_MS: TimeMs = 60_000;
+const OVERLAP: Millis = Millis::MINUTE;
 
 /// The bounds with which a shard has most recently received a tenant's spans.
 pub(super) fn recent_bounds(view: &View, tenant: &Tenant) -> Vec<UsedBounds> {
     let recent = recent(used_bounds(view, tenant).collect()).into_iter();
-    recent.map(|(used_ms, bounds)| (used_ms, bounds.to_vec())).collect()
+    recent.map(|(used_at, bounds)| (used_at, bounds.to_vec())).collect()
 }
 
 /// All bounds with which a shard has received a tenant's spans, and when it last did.
 pub(super) fn used_bounds<'a>(
     view: &'a View,
     tenant: &'a Tenant,
-) -> impl Iterator<Item = (TimeMs, &'a [u64])> {
-    view.layouts_with_last_use(tenant).map(|(used_ms, layout)| (used_ms, layout.bounds_ns()))
+) -> impl Iterator<Item = (Timestamp, &'a [u64])> {
+    view.layouts_with_last_use(tenant).map(|(used_at, layout)| (used_at, layout.bounds_ns()))
 }
 
 /// All bounds with which edges have most recently sent spans.
-pub(super) fn present_bounds<'a>(of_shards: impl Iterator<Item = (TimeMs, &'a [u64])>) -> Vec<u64> {
+pub(super) fn present_bounds<'a>(
+    of_shards: impl Iterator<Item = (Timestamp, &'a [u64])>,
+) -> Vec<u64> {
     let mut recent = recent(of_shards.collect());
     // Mostly all shards have the same.
     recent.dedup_by_key(|(_, bounds)| *bounds);
@@ -99,8 +101,8 @@ pub(super) fn present_bounds<'a>(of_shards: impl Iterator<Item = (TimeMs, &'a [u
     all.into_iter().copied().take(Layout::MAX_BOUNDS).collect()
 }
 
-fn recent(mut all: Vec<(TimeMs, &[u64])>) -> Vec<(TimeMs, &[u64])> {
-    let latest_ms = all.iter().map(|(used_ms, _)| *used_ms).max().unwrap_or(0);
-    all.retain(|(used_ms, _)| *used_ms >= latest_ms.saturating_sub(OVERLAP_MS));
+fn recent(mut all: Vec<(Timestamp, &[u64])>) -> Vec<(Timestamp, &[u64])> {
+    let latest = all.iter().map(|(used_at, _)| *used_at).max().unwrap_or(Timestamp::EPOCH);
+    all.retain(|(used_at, _)| *used_at >= latest.saturating_sub(OVERLAP));
     all
 }

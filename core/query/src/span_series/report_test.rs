@@ -1,6 +1,6 @@
 //! Tests of what the reports of real queries say.
 
-use tributary_runtime::DAY_MS;
+use tributary_time::Millis;
 
 use super::*;
 use crate::report::tests::recording;
@@ -24,13 +24,14 @@ async fn two_operations_of_each_service() -> (World, SpanSeries) {
             dimensions: Labels::from_pairs([("service.version", "1")]),
             ..Group::default()
         };
-        let windows = [10_000, 20_000].map(|ms| (WindowEnd(T + ms), delta.clone())).into();
+        let windows =
+            [10, 20].map(|seconds| (WindowEnd::at(T + secs(seconds)), delta.clone())).into();
         let groups = &mut content.tenant(&tenant).layout(layout.id(), &layout).groups;
         groups.insert(group.id(&tenant), GroupContent { group, windows });
     }
-    world.ship(1, content, T + 60_000).await;
+    world.ship(1, content, T + secs(60)).await;
     let options = Options { parallel_tasks: 4, ..Options::default() };
-    let clock = Arc::new(ManualClock::at_ms(T + 90_000));
+    let clock = Arc::new(ManualClock::at(T + secs(90)));
     let source = SpanSeries::new(world.store.clone(), options, clock);
     (world, source)
 }
@@ -40,7 +41,7 @@ async fn report(source: &SpanSeries, query: &str) -> QueryReport {
     let engine = Engine::default();
     let tenant = Tenant::default();
     let params = Params::default();
-    let running = engine.instant(source, &tenant, query, T + 60_000, &params);
+    let running = engine.instant(source, &tenant, query, T + secs(60), &params);
     running.instrument(recording.span()).await.expect("answers");
     recording.report()
 }
@@ -89,7 +90,7 @@ async fn report_names_the_deleted_services_that_the_query_selects() {
         groups: Some(matchers.clone()),
         naming: Naming::default(),
         series: matchers,
-        range: TimeRange { from_ms: T, to_ms: T + 10_000 },
+        range: TimeRange { from: T, to: T + secs(10) },
     };
     world.store.delete(deletion).await.expect("every shard answers");
     for (matchers, expected, services) in [
@@ -126,15 +127,16 @@ async fn label_sets_that_have_ended_are_not_looked_up_on_later_days() {
                 ..Group::default()
             };
             // Each version has spans on two days.
-            let ends = [0, DAY_MS].map(|ms| WindowEnd(T - (DAYS + 1 - day) * DAY_MS + ms));
+            let ends =
+                [0, 1].map(|later| WindowEnd::at(T - Millis::from_days(DAYS + 1 - day - later)));
             let windows = ends.map(|end| (end, delta.clone())).into();
             let groups = &mut content.tenant(&tenant).layout(layout.id(), &layout).groups;
             groups.insert(group.id(&tenant), GroupContent { group, windows });
         }
-        world.ship(1, content, T + 60_000).await;
+        world.ship(1, content, T + secs(60)).await;
     }
     world.store.checkpoint().await.expect("writes");
-    let clock = Arc::new(ManualClock::at_ms(T + 90_000));
+    let clock = Arc::new(ManualClock::at(T + secs(90)));
     let source = SpanSeries::new(world.store.clone(), Options::default(), clock);
     let counts_of = async |days: i64| {
         let query = format!("sum by (span_name) (increase({CALLS}[{days}d]))");
@@ -174,12 +176,12 @@ async fn aggregation_of_stored_samples_is_one_read_with_the_samples_of_all_cores
     let tenant = Tenant::default();
     let mut content = DeltaSet::default();
     for pod in 0..30 {
-        for time_ms in [T - 10_000, T + 10_000, T + 20_000] {
+        for time in [T - secs(10), T + secs(10), T + secs(20)] {
             let labels = Labels::from_pairs([(METRIC_NAME, "up"), ("pod", &pod.to_string())]);
-            content.tenant(&tenant).sample(&tenant, labels, time_ms, 1.0);
+            content.tenant(&tenant).sample(&tenant, labels, time, 1.0);
         }
     }
-    world.ship(1, content, T + 60_000).await;
+    world.ship(1, content, T + secs(60)).await;
     let query = "sum by (job) (changes(up[1m]))";
     let report = report(&HalfElsewhere::without_losses(&source), query).await;
     let [read] = &report.reads[..] else { panic!("{report:?}") };
@@ -190,9 +192,9 @@ async fn aggregation_of_stored_samples_is_one_read_with_the_samples_of_all_cores
 #[tokio::test]
 async fn count_of_counters_reads_none_of_their_earlier_windows() {
     let mut world = World::new().await;
-    let spans = [(T - 7 * 3_600_000, 1), (T + 10_000, 1)];
-    world.ship(1, World::spans("default", "a", &Layout::default(), &spans), T + 60_000).await;
-    let clock = Arc::new(ManualClock::at_ms(T + 90_000));
+    let spans = [(T - Millis::from_hours(7), 1), (T + secs(10), 1)];
+    world.ship(1, World::spans("default", "a", &Layout::default(), &spans), T + secs(60)).await;
+    let clock = Arc::new(ManualClock::at(T + secs(90)));
     let source = SpanSeries::new(world.store.clone(), Options::default(), clock);
     for (operator, windows) in [("count", 1), ("sum", 2)] {
         let report = report(&source, &format!("{operator}({CALLS})")).await;

@@ -1,13 +1,12 @@
 //! Infos about the lower resolution of old data.
 
 use tributary_store::{RetentionCutoffs, date};
-
-use crate::source::TimeMs;
+use tributary_time::Timestamp;
 
 /// Returns the infos for an answer with samples in `first..=end`.
-pub(super) fn infos(cutoffs: RetentionCutoffs, first: TimeMs, end: TimeMs) -> Vec<String> {
-    let RetentionCutoffs { raw_ms, minutes_ms, hours_ms, .. } = cutoffs;
-    let tiers = [("hour", hours_ms, minutes_ms), ("minute", minutes_ms, raw_ms)];
+pub(super) fn infos(cutoffs: RetentionCutoffs, first: Timestamp, end: Timestamp) -> Vec<String> {
+    let RetentionCutoffs { raw, minutes, hours, .. } = cutoffs;
+    let tiers = [("hour", hours, minutes), ("minute", minutes, raw)];
     let reached =
         tiers.into_iter().filter(|(_, from, to)| from < to && first <= *to && end > *from);
     let info = |(width, _, to)| format!("before {} there is one sample per {width}", date(to));
@@ -16,28 +15,36 @@ pub(super) fn infos(cutoffs: RetentionCutoffs, first: TimeMs, end: TimeMs) -> Ve
 
 #[cfg(test)]
 mod tests {
+    use tributary_time::Millis;
+
     use super::*;
 
-    const D: TimeMs = 86_400_000;
+    fn day(number: i64) -> Timestamp {
+        Timestamp::EPOCH + Millis::from_days(number)
+    }
 
     #[test]
     fn only_resolutions_in_the_range_are_reported() {
         let cutoffs = RetentionCutoffs {
-            raw_ms: 30 * D,
-            minutes_ms: 20 * D,
-            hours_ms: 10 * D,
+            raw: day(30),
+            minutes: day(20),
+            hours: day(10),
             ..RetentionCutoffs::default()
         };
         let hours = "before 1970-01-21 there is one sample per hour";
         let minutes = "before 1970-01-31 there is one sample per minute";
-        assert_eq!(infos(cutoffs, 15 * D, 40 * D), [hours, minutes]);
-        assert_eq!(infos(cutoffs, 15 * D, 16 * D), [hours]);
-        assert_eq!(infos(cutoffs, 25 * D, 40 * D), [minutes]);
-        assert!(infos(cutoffs, 31 * D, 40 * D).is_empty());
+        assert_eq!(infos(cutoffs, day(15), day(40)), [hours, minutes]);
+        assert_eq!(infos(cutoffs, day(15), day(16)), [hours]);
+        assert_eq!(infos(cutoffs, day(25), day(40)), [minutes]);
+        assert!(infos(cutoffs, day(31), day(40)).is_empty());
         assert!(
-            infos(RetentionCutoffs { minutes_ms: 30 * D, hours_ms: 30 * D, ..cutoffs }, 0, 40 * D)
-                .is_empty()
+            infos(
+                RetentionCutoffs { minutes: day(30), hours: day(30), ..cutoffs },
+                day(0),
+                day(40)
+            )
+            .is_empty()
         );
-        assert!(infos(RetentionCutoffs::default(), 0, D).is_empty());
+        assert!(infos(RetentionCutoffs::default(), day(0), day(1)).is_empty());
     }
 }

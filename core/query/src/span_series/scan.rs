@@ -16,9 +16,9 @@ use std::collections::BTreeSet;
 
 use tracing::debug;
 use tributary_store::RetentionCutoffs;
+use tributary_time::Millis;
 
 use super::SpanSeries;
-use super::boundaries::HOUR_MS;
 use super::nodes::{Wanted, with_retries};
 use super::sums::exact_name;
 use crate::eval::rollup_before;
@@ -78,10 +78,10 @@ impl SpanSeries {
         mut selection: Selection,
     ) -> Result<ScanResult, SourceError> {
         let mut cutoffs = RetentionCutoffs::default();
-        if selection.start < self.clock.now_ms() - HOUR_MS {
+        if selection.start < self.clock.now() - Millis::HOUR {
             cutoffs = self.open_shards(&selection, Wanted::Deltas).await?.cutoffs(&selection);
-            selection.start =
-                rollup_before(cutoffs, selection.start).map_or(selection.start, |end| end - 1);
+            selection.start = rollup_before(cutoffs, selection.start)
+                .map_or(selection.start, |end| end - Millis::ONE);
         }
         Ok(ScanResult { cutoffs, ..self.read_with_delta_histograms(&selection).await?.into() })
     }

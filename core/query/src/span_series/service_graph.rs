@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::{Family, Labels, METRIC_NAME, Metric, PEER, PEER_KIND, PeerKind, StatusCode};
 use tributary_store::{ListingSubject, MatchOp, Matcher};
+use tributary_time::Millis;
 
 use super::SpanSeries;
 use super::sums::{SumsReader, Target};
@@ -162,9 +163,9 @@ impl ServiceGraph {
         if only_failed {
             matchers.extend(equal(&naming.status, StatusCode::Error.name()));
         }
-        let end = selection.end.min(source.clock.now_ms());
+        let end = selection.end.min(source.clock.now());
         // The series of an address goes on for the idle time after its last call.
-        let start = selection.start.saturating_sub(source.options.idle.as_millis() as i64);
+        let start = selection.start.saturating_sub(Millis::from_duration(source.options.idle));
         let callees = Callees::read(source, &selection.tenant, naming, start..end).await?;
         let name = name.to_owned();
         Ok(Some(ServiceGraph {

@@ -9,8 +9,8 @@ use tributary_model::{
     Family, GRID_NS, GroupId, Labels, METRIC_NAME, Metadata, Metric, NativeHistogram,
     SampleExemplar, SeriesId,
 };
-use tributary_runtime::DAY_MS;
-use tributary_store::{GroupSelector, Projection, Tier, View};
+use tributary_store::{GroupSelector, Projection, Tier, TimeRange, View};
+use tributary_time::{Millis, Timestamp};
 
 use super::columns::CounterColumns;
 use super::grid::Grid;
@@ -20,7 +20,7 @@ use super::sums::exact_name;
 use super::{Options, store_error};
 use crate::memory::POINT_BYTES;
 use crate::report::TARGET;
-use crate::source::{Selection, Series, SourceError, TimeMs};
+use crate::source::{Selection, Series, SourceError};
 
 /// The maximum number of groups whose histories are read together, for each shard.
 const MAX_GROUPS_AT_ONCE: usize = 256;
@@ -56,8 +56,8 @@ impl ShardReader<'_> {
     async fn read_deltas(&self, answer: &mut Vec<Series>) -> Result<(), SourceError> {
         let range = delta_range(self.view, self.selection, self.reading);
         if self.requested.any_span_metric() {
-            let from_ms = if self.reading.with_ended_counters { TimeMs::MIN } else { range.0 };
-            for (family, groups) in self.groups((from_ms, range.1)).await? {
+            let from = if self.reading.with_ended_counters { Timestamp::MIN } else { range.from };
+            for (family, groups) in self.groups(TimeRange { from, ..range }).await? {
                 debug!(target: TARGET, label_sets = groups.len(), "found");
                 self.read_family(
                     &self.requested.series(&family, self.reading),
@@ -106,7 +106,7 @@ impl ShardReader<'_> {
         &self,
         metrics: &[GroupSeries],
         groups: Vec<(GroupId, Labels)>,
-        range: (TimeMs, TimeMs),
+        range: TimeRange,
         answer: &mut Vec<Series>,
     ) -> Result<(), SourceError> {
         if groups.is_empty() {
@@ -122,25 +122,25 @@ impl ShardReader<'_> {
 
     /// The number of groups to read together, so that they have at most `max_windows` even if each
     /// group has data in every window.
-    fn groups_at_once(&self, (from, to): (TimeMs, TimeMs), max_windows: usize) -> usize {
+    fn groups_at_once(&self, range: TimeRange, max_windows: usize) -> usize {
         let tenant = &self.selection.tenant;
-        let widths = self.view.layouts(tenant).map(|(_, layout)| layout.window_ms());
-        let a_day = (DAY_MS / widths.min().map_or(DAY_MS, i64::from)) as usize;
-        let windows = a_day * self.view.days(tenant, from, to).max(1);
+        let widths = self.view.layouts(tenant).map(|(_, layout)| layout.window_width());
+        let a_day = (Millis::DAY / widths.min().unwrap_or(Millis::DAY)) as usize;
+        let windows = a_day * self.view.days(tenant, range.from, range.to).max(1);
         (max_windows / windows).clamp(1, MAX_GROUPS_AT_ONCE)
     }
 
     /// The groups that match by family, each with the labels that all its series share.
     async fn groups(
         &self,
-        (from, to): (TimeMs, TimeMs),
+        range: TimeRange,
     ) -> Result<BTreeMap<Family, Vec<(GroupId, Labels)>>, SourceError> {
         let tenant = &self.selection.tenant;
         let naming = &self.reading.naming;
         let selector = GroupSelector::new(&self.requested.store_matchers(), naming);
         let mut by_family = BTreeMap::<_, Vec<_>>::new();
         for (id, group) in
-            self.view.find_groups(tenant, &selector, (from, to)).await.map_err(store_error)?
+            self.view.find_groups(tenant, &selector, range).await.map_err(store_error)?
         {
             let base = naming.labels(&group);
             if self.requested.matches_group(&base) {
@@ -154,12 +154,12 @@ impl ShardReader<'_> {
         &self,
         metrics: &[GroupSeries],
         groups: &[(GroupId, Labels)],
-        (from, to): (TimeMs, TimeMs),
+        range: TimeRange,
         answer: &mut Vec<Series>,
     ) -> Result<(), SourceError> {
         let start = self.selection.start;
         let end = self.selection.end;
-        let idle = self.reading.idle_ms;
+        let idle = self.reading.idle;
         let cutoffs = self.view.cutoffs(&self.selection.tenant);
         let ids: Vec<_> = groups.iter().map(|(id, _)| *id).collect();
         let projection = if metrics == [GroupSeries::OTLP_COUNTER] {
@@ -171,7 +171,7 @@ impl ShardReader<'_> {
         };
         let histories = self
             .view
-            .group_histories(&self.selection.tenant, &ids, (from, to), &projection)
+            .group_histories(&self.selection.tenant, &ids, range, &projection)
             .await
             .map_err(store_error)?;
         for ((_, base), history) in groups.iter().zip(histories) {
@@ -184,7 +184,9 @@ impl ShardReader<'_> {
                 // These make no samples, but the value of the counter changes there.
                 let deleted = history.layouts.values().flat_map(|of| of.hidden.ends());
                 times.extend(
-                    deleted.map(|end| end.0).filter(|time| (start + 1..=end).contains(time)),
+                    deleted
+                        .map(|end| end.timestamp())
+                        .filter(|time| (start + Millis::ONE..=end).contains(time)),
                 );
                 times.sort_unstable();
                 times.dedup();
@@ -192,7 +194,7 @@ impl ShardReader<'_> {
             if self.reading.with_ended_counters || base.get(NativeHistogram::PART_LABEL).is_some() {
                 times.insert(0, start);
             }
-            let times: Arc<[TimeMs]> = times.into();
+            let times: Arc<[Timestamp]> = times.into();
             let columns =
                 CounterColumns { history: &history, metrics, base, naming: &self.reading.naming };
             self.count(metrics.len() * (times.len() + base.bytes() / POINT_BYTES))?;
@@ -256,18 +258,18 @@ pub(super) fn delta_range(
     view: &View,
     Selection { tenant, start, end, .. }: &Selection,
     reading: &Reading,
-) -> (TimeMs, TimeMs) {
-    let mut raw = 0;
-    let mut hour = 0;
+) -> TimeRange {
+    let mut raw = Millis::ZERO;
+    let mut hour = Millis::ZERO;
     for (_, layout) in view.layouts(tenant) {
-        raw = Tier::Raw.width_ms(layout).max(raw);
-        hour = Tier::Hours.width_ms(layout).max(hour);
+        raw = Tier::Raw.width(layout).max(raw);
+        hour = Tier::Hours.width(layout).max(hour);
     }
     let cutoffs = view.cutoffs(tenant);
-    let idle = reading.idle_ms;
-    let is_full_resolution = start.saturating_sub(idle).saturating_sub(hour) > cutoffs.raw_ms;
+    let idle = reading.idle;
+    let is_full_resolution = start.saturating_sub(idle).saturating_sub(hour) > cutoffs.raw;
     let width = if is_full_resolution { raw } else { hour };
     let from = start.saturating_sub(idle.max(width)).saturating_sub(width);
     // Groups whose data has expired have no series.
-    (from.max(cutoffs.hours_ms), end.saturating_add(width))
+    TimeRange { from: from.max(cutoffs.hours), to: end.saturating_add(width) }
 }

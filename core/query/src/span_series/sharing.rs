@@ -144,7 +144,7 @@ fn key_of(
     let mut hasher = DefaultHasher::new();
     matchers.iter().for_each(|matcher| (matcher.name(), matcher.value()).hash(&mut hasher));
     let (Grouping::By(labels) | Grouping::Without(labels)) = &aggregation.grouping;
-    (tenant, labels, end.abs_diff(*start).checked_ilog2()).hash(&mut hasher);
+    (tenant, labels, end.abs_diff(*start).as_ms().checked_ilog2()).hash(&mut hasher);
     hasher.finish()
 }
 

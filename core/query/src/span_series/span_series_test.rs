@@ -19,6 +19,7 @@ use tributary_store::{
     DeleteId, DeleteRequest, ListingSubject, MatchOp, Matcher, RetentionCutoffs, SetRetention,
     TimeRange,
 };
+use tributary_time::{Millis, Timestamp};
 
 use super::*;
 use crate::source::SeriesExemplars;
@@ -55,12 +56,12 @@ impl World {
     }
 
     /// The deltas of a service's spans, each given as (window end, duration in ms).
-    fn spans(tenant: &str, service: &str, layout: &Layout, spans: &[(i64, u64)]) -> DeltaSet {
+    fn spans(tenant: &str, service: &str, layout: &Layout, spans: &[(Timestamp, u64)]) -> DeltaSet {
         let tenant = Tenant::new(tenant).expect("valid");
         let group = Group { service: service.into(), span_name: "op".into(), ..Group::default() };
         let mut windows = std::collections::BTreeMap::<_, Delta>::new();
         for (end, ms) in spans {
-            let delta = windows.entry(WindowEnd(*end)).or_default();
+            let delta = windows.entry(WindowEnd::at(*end)).or_default();
             delta.observe(layout, ms * 1_000_000);
         }
         let mut content = DeltaSet::default();
@@ -70,12 +71,12 @@ impl World {
     }
 
     /// Sends the deltas with their aggregates, as an edge does.
-    async fn ship(&mut self, from: u8, content: DeltaSet, watermark_ms: i64) {
-        self.ship_unchanged(from, content.with_aggregates(), watermark_ms).await;
+    async fn ship(&mut self, from: u8, content: DeltaSet, watermark: Timestamp) {
+        self.ship_unchanged(from, content.with_aggregates(), watermark).await;
     }
 
     /// Sends the deltas to their shards, and the watermark to every shard.
-    async fn ship_unchanged(&mut self, from: u8, content: DeltaSet, watermark_ms: i64) {
+    async fn ship_unchanged(&mut self, from: u8, content: DeltaSet, watermark: Timestamp) {
         let mut parts = content.by_shard(self.store.shards());
         for shard in 0..self.store.shards() {
             let part = parts.remove(&shard).unwrap_or_default();
@@ -86,7 +87,7 @@ impl World {
                 shard: ShardId(shard),
                 seq: Seq(*seq),
                 digest: Digest(part.digest()),
-                watermark_ms,
+                watermark_ms: watermark.as_ms(),
                 payload: Bytes::from(part.encode()),
             };
             let answer = self.store.propose(ShardId(shard), ProducerMessage::Batch(batch)).await;
@@ -101,11 +102,17 @@ impl World {
         }
     }
 
-    async fn select(&self, tenant: &str, name: &str, start: i64, end: i64) -> SeriesSet {
+    async fn select(
+        &self,
+        tenant: &str,
+        name: &str,
+        start: Timestamp,
+        end: Timestamp,
+    ) -> SeriesSet {
         let source = SpanSeries::new(
             self.store.clone(),
             Options::default(),
-            Arc::new(ManualClock::at_ms(1 << 40)),
+            Arc::new(ManualClock::at(Timestamp::from_ms(1 << 40))),
         );
         let selection = Selection {
             tenant: Tenant::new(tenant).expect("valid"),
@@ -195,9 +202,14 @@ impl OtherNodes for HalfElsewhere {
 
 #[tokio::test]
 async fn violations_of_the_protocol_are_reported_and_failures_of_a_node_are_not() {
-    let clock = Arc::new(ManualClock::at_ms(T));
+    let clock = Arc::new(ManualClock::at(T));
     let source = SpanSeries::new(World::new().await.store, Options::default(), clock);
-    let selection = Selection { tenant: Tenant::default(), matchers: Vec::new(), start: 0, end: 1 };
+    let selection = Selection {
+        tenant: Tenant::default(),
+        matchers: Vec::new(),
+        start: Timestamp::EPOCH,
+        end: Timestamp::from_ms(1),
+    };
     let encoded = |kind| proto::Answer { kind: Some(kind), report: None }.encode_to_vec();
     for (answer, expected, violations) in [
         (vec![0xff], "failed to decode", 1),
@@ -220,17 +232,17 @@ async fn shards_of_other_nodes_are_part_of_each_answer() {
     let mut world = World::new().await;
     let services: Vec<_> = (0..40).map(|number| format!("s{number}")).collect();
     for (number, service) in services.iter().enumerate() {
-        let at = T + 10_000 * (1 + number as i64 % 5);
+        let at = T + secs(10) * (1 + number as i64 % 5);
         let content = World::spans("default", service, &Layout::default(), &[(at, 1), (at, 70)]);
-        world.ship(1, content, T + 60_000).await;
+        world.ship(1, content, T + secs(60)).await;
     }
-    let clock = Arc::new(ManualClock::at_ms(T + 90_000));
+    let clock = Arc::new(ManualClock::at(T + secs(90)));
     let source = SpanSeries::new(world.store.clone(), Options::default(), clock);
     let split = HalfElsewhere::of(&source);
     let all = Matcher::new("__name__", MatchOp::Regex, ".+").expect("valid");
     let tenant = Tenant::default();
     let matchers = vec![all];
-    let selection = Selection { tenant, matchers, start: T, end: T + 60_000 };
+    let selection = Selection { tenant, matchers, start: T, end: T + secs(60) };
     let sorted = async |source: &SpanSeries| {
         let mut answer = source.select(&selection).await.expect("answers");
         answer.series.sort_by(|a, b| a.labels.cmp(&b.labels));
@@ -259,22 +271,32 @@ mod exact;
 const CALLS: &str = "llm_traces_span_metrics_calls_total";
 const BUCKET: &str = "llm_traces_span_metrics_latency_bucket";
 /// A time on the boundary of a time partition, long after the epoch.
-const T: i64 = 28_800_000 * 1000;
+const T: Timestamp = Timestamp::from_secs(28_800_000);
 
+fn secs(seconds: i64) -> Millis {
+    Millis::from_secs(seconds)
+}
+
+/// The samples of a series, with their times in milliseconds after [`T`].
 fn points(series: &Series) -> Vec<(i64, f64)> {
-    series.times.iter().zip(&series.values).map(|(time, value)| (time - T, *value)).collect()
+    series
+        .times
+        .iter()
+        .zip(&series.values)
+        .map(|(time, value)| ((*time - T).as_ms(), *value))
+        .collect()
 }
 
 #[tokio::test]
 async fn new_counter_starts_at_zero_and_continues_to_the_watermark() {
     let mut world = World::new().await;
     let spans =
-        World::spans("default", "a", &Layout::default(), &[(T + 10_000, 1), (T + 10_000, 1)]);
-    world.ship(1, spans, T + 30_000).await;
-    let answer = world.select("default", CALLS, T - 60_000, T + 90_000).await;
+        World::spans("default", "a", &Layout::default(), &[(T + secs(10), 1), (T + secs(10), 1)]);
+    world.ship(1, spans, T + secs(30)).await;
+    let answer = world.select("default", CALLS, T - secs(60), T + secs(90)).await;
     assert_eq!(answer.series.len(), 1);
     assert_eq!(points(&answer.series[0]), [(0, 0.0), (10_000, 2.0), (20_000, 2.0), (30_000, 2.0)]);
-    assert_eq!(answer.series[0].complete_to, Some(T + 30_000));
+    assert_eq!(answer.series[0].complete_to, Some(T + secs(30)));
     assert_eq!(answer.warnings.len(), 1, "the range goes beyond the watermark of a late edge");
 }
 
@@ -282,34 +304,38 @@ async fn new_counter_starts_at_zero_and_continues_to_the_watermark() {
 async fn counter_continues_across_partitions_and_late_data_lands_in_its_own_window() {
     let mut world = World::new().await;
     let layout = Layout::default();
-    let first = World::spans("default", "a", &layout, &[(T - 10_000, 1), (T + 10_000, 1)]);
-    world.ship(1, first, T + 20_000).await;
-    let late = World::spans("default", "a", &layout, &[(T - 10_000, 1), (T - 20_000, 1)]);
-    world.ship(1, late, T + 20_000).await;
-    let answer = world.select("default", CALLS, T - 40_000, T + 20_000).await;
+    let first = World::spans("default", "a", &layout, &[(T - secs(10), 1), (T + secs(10), 1)]);
+    world.ship(1, first, T + secs(20)).await;
+    let late = World::spans("default", "a", &layout, &[(T - secs(10), 1), (T - secs(20), 1)]);
+    world.ship(1, late, T + secs(20)).await;
+    let answer = world.select("default", CALLS, T - secs(40), T + secs(20)).await;
     let expected =
         [(-30_000, 0.0), (-20_000, 1.0), (-10_000, 3.0), (0, 3.0), (10_000, 4.0), (20_000, 4.0)];
     assert_eq!(points(&answer.series[0]), expected);
-    let later = world.select("default", CALLS, T + 10_000, T + 20_000).await;
+    let later = world.select("default", CALLS, T + secs(10), T + secs(20)).await;
     assert_eq!(points(&later.series[0]), [(20_000, 4.0)]);
 }
 
 #[tokio::test]
 async fn buckets_of_two_layouts_are_combined_and_never_decrease() {
     let mut world = World::new().await;
-    let other = Layout::new(10_000, vec![3_000_000, 10_000_000]).expect("ascends");
+    let other = Layout::new(secs(10), vec![3_000_000, 10_000_000]).expect("ascends");
     // Spans of 1, 5 and 9 ms with the default bounds, then of 1, 5 and 50 ms with two other bounds.
     let spans = World::spans(
         "default",
         "a",
         &Layout::default(),
-        &[(T + 10_000, 1), (T + 10_000, 5), (T + 10_000, 9)],
+        &[(T + secs(10), 1), (T + secs(10), 5), (T + secs(10), 9)],
     );
-    world.ship(1, spans, T + 10_000).await;
-    let spans =
-        World::spans("default", "a", &other, &[(T + 20_000, 1), (T + 20_000, 5), (T + 20_000, 50)]);
-    world.ship(1, spans, T + 20_000).await;
-    let answer = world.select("default", BUCKET, T - 60_000, T + 20_000).await;
+    world.ship(1, spans, T + secs(10)).await;
+    let spans = World::spans(
+        "default",
+        "a",
+        &other,
+        &[(T + secs(20), 1), (T + secs(20), 5), (T + secs(20), 50)],
+    );
+    world.ship(1, spans, T + secs(20)).await;
+    let answer = world.select("default", BUCKET, T - secs(60), T + secs(20)).await;
     let at = |le: &str| {
         let series = answer.series.iter().find(|s| s.labels.get("le") == Some(le));
         points(series.expect("a series of that bound"))
@@ -330,25 +356,25 @@ async fn buckets_of_two_layouts_are_combined_and_never_decrease() {
 async fn tenants_are_separate() {
     let mut world = World::new().await;
     for (tenant, count) in [("blue", 1), ("red", 3)] {
-        let spans = vec![(T + 10_000, 1); count];
-        world.ship(1, World::spans(tenant, "a", &Layout::default(), &spans), T + 10_000).await;
+        let spans = vec![(T + secs(10), 1); count];
+        world.ship(1, World::spans(tenant, "a", &Layout::default(), &spans), T + secs(10)).await;
     }
     for (tenant, value) in [("blue", 1.0), ("red", 3.0)] {
-        let answer = world.select(tenant, CALLS, T, T + 10_000).await;
+        let answer = world.select(tenant, CALLS, T, T + secs(10)).await;
         assert_eq!(answer.series.iter().map(points).collect::<Vec<_>>(), [[(10_000, value)]]);
     }
-    assert!(world.select("green", CALLS, T, T + 10_000).await.series.is_empty());
+    assert!(world.select("green", CALLS, T, T + secs(10)).await.series.is_empty());
 }
 
 #[tokio::test]
 async fn windows_of_an_hour_have_samples_an_hour_apart() {
-    const H: i64 = 3_600_000;
+    const H: Millis = Millis::HOUR;
     // Midnight.
     let cut = T + 16 * H;
     let mut world = World::new().await;
-    let ends = [cut - 3 * H + 10_000, cut - 3 * H + 20_000, cut - 10_000, cut + 10_000];
+    let ends = [cut - 3 * H + secs(10), cut - 3 * H + secs(20), cut - secs(10), cut + secs(10)];
     let spans = World::spans("default", "a", &Layout::default(), &ends.map(|end| (end, 1)));
-    world.ship(1, spans, cut + 20_000).await;
+    world.ship(1, spans, cut + secs(20)).await;
     let before = world.select("default", CALLS, cut - 4 * H, cut + H).await;
     assert_eq!(before.infos, Vec::<String>::new());
     let last = points(&before.series[0]).pop();
@@ -356,42 +382,48 @@ async fn windows_of_an_hour_have_samples_an_hour_apart() {
     world
         .set_retention(
             "default",
-            RetentionCutoffs { raw_ms: cut, minutes_ms: cut, ..RetentionCutoffs::default() },
+            RetentionCutoffs { raw: cut, minutes: cut, ..RetentionCutoffs::default() },
         )
         .await;
     let answer = world.select("default", CALLS, cut - 4 * H, cut + H).await;
     let found: Vec<_> = points(&answer.series[0]);
-    let expected =
-        [(-3 * H, 0.0), (-2 * H, 2.0), (-H, 2.0), (0, 3.0), (10_000, 4.0), (20_000, 4.0)];
-    assert_eq!(found, expected.map(|(time, value)| (time + cut - T, value)));
+    let expected = [
+        (-3 * H, 0.0),
+        (-2 * H, 2.0),
+        (-H, 2.0),
+        (Millis::ZERO, 3.0),
+        (secs(10), 4.0),
+        (secs(20), 4.0),
+    ];
+    assert_eq!(found, expected.map(|(offset, value)| ((cut + offset - T).as_ms(), value)));
     assert_eq!(found.last().copied(), last);
     assert_eq!(answer.infos.len(), 1);
     assert!(answer.infos[0].contains("one sample per hour"), "{:?}", answer.infos);
     // From the middle of one window to the middle of the next.
     let inside = world.select("default", CALLS, cut - 3 * H / 2, cut - H / 2).await;
-    assert_eq!(points(&inside.series[0]), [(cut - H - T, 2.0)]);
+    assert_eq!(points(&inside.series[0]), [((cut - H - T).as_ms(), 2.0)]);
 }
 
 #[tokio::test]
 async fn groups_without_retained_data_have_no_series() {
-    let midnight = T + 16 * 3_600_000;
+    let midnight = T + Millis::from_hours(16);
     let mut world = World::new().await;
-    let spans = [("gone", midnight - 20_000), ("there", midnight + 20_000)];
+    let spans = [("gone", midnight - secs(20)), ("there", midnight + secs(20))];
     for (service, end) in spans {
         world.ship(1, World::spans("default", service, &Layout::default(), &[(end, 1)]), end).await;
     }
     let cutoffs = RetentionCutoffs {
-        raw_ms: midnight,
-        minutes_ms: midnight,
-        hours_ms: midnight,
+        raw: midnight,
+        minutes: midnight,
+        hours: midnight,
         ..RetentionCutoffs::default()
     };
     world.set_retention("default", cutoffs).await;
-    let clock = Arc::new(ManualClock::at_ms(midnight + 30_000));
+    let clock = Arc::new(ManualClock::at(midnight + secs(30)));
     let source = SpanSeries::new(world.store.clone(), Options::default(), clock);
     let tenant = Tenant::default();
-    let end = midnight + 30_000;
-    let selection = Selection { tenant, matchers: Vec::new(), start: 0, end };
+    let end = midnight + secs(30);
+    let selection = Selection { tenant, matchers: Vec::new(), start: Timestamp::EPOCH, end };
     let labels = labels_of(&source, &selection).await;
     assert!(labels.iter().all(|labels| labels.get("service_name") == Some("there")), "{labels:?}");
     assert_eq!(labels.len(), 17 + 3);
@@ -406,11 +438,11 @@ async fn labels_of(source: &SpanSeries, selection: &Selection) -> Vec<Labels> {
 #[tokio::test]
 async fn late_edge_does_not_limit_completeness_and_is_named_in_a_warning() {
     let mut world = World::new().await;
-    world.ship(2, DeltaSet::default(), T - 300_000).await;
-    let spans = World::spans("default", "a", &Layout::default(), &[(T + 10_000, 1)]);
-    world.ship(1, spans, T + 10_000).await;
-    let answer = world.select("default", CALLS, T, T + 10_000).await;
-    assert_eq!(answer.series[0].complete_to, Some(T + 10_000));
+    world.ship(2, DeltaSet::default(), T - secs(300)).await;
+    let spans = World::spans("default", "a", &Layout::default(), &[(T + secs(10), 1)]);
+    world.ship(1, spans, T + secs(10)).await;
+    let answer = world.select("default", CALLS, T, T + secs(10)).await;
+    assert_eq!(answer.series[0].complete_to, Some(T + secs(10)));
     assert_eq!(answer.warnings.len(), 1);
     assert!(answer.warnings[0].starts_with(&format!("edge {} is 310 s behind", EdgeId([2; 16]))));
 }
@@ -419,23 +451,23 @@ async fn late_edge_does_not_limit_completeness_and_is_named_in_a_warning() {
 async fn labels_of_a_long_range_are_those_of_a_short_one_with_the_same_data() {
     let mut world = World::new().await;
     for service in ["a", "b"] {
-        let spans = World::spans("default", service, &Layout::default(), &[(T + 10_000, 1)]);
-        world.ship(1, spans, T + 10_000).await;
+        let spans = World::spans("default", service, &Layout::default(), &[(T + secs(10), 1)]);
+        world.ship(1, spans, T + secs(10)).await;
     }
     let labels = async |start| {
         let source = SpanSeries::new(
             world.store.clone(),
             Options::default(),
-            Arc::new(ManualClock::at_ms(T + 20_000)),
+            Arc::new(ManualClock::at(T + secs(20))),
         );
         let tenant = Tenant::default();
-        let end = T + 20_000;
+        let end = T + secs(20);
         let selection = Selection { tenant, matchers: Vec::new(), start, end };
         let mut labels = labels_of(&source, &selection).await;
         labels.sort();
         labels
     };
-    let over_all_time = labels(0).await;
+    let over_all_time = labels(Timestamp::EPOCH).await;
     assert_eq!(over_all_time.len(), 2 * (17 + 3));
     assert_eq!(over_all_time, labels(T).await);
 }
@@ -445,10 +477,10 @@ async fn deleted_data_has_no_samples_but_stays_in_the_counter() {
     let mut world = World::new().await;
     let layout = Layout::default();
     for service in ["a", "b"] {
-        let spans = [1, 2, 3, 4].map(|window| (T + window * 10_000, 1));
-        world.ship(1, World::spans("default", service, &layout, &spans), T + 40_000).await;
+        let spans = [1, 2, 3, 4].map(|window| (T + window * secs(10), 1));
+        world.ship(1, World::spans("default", service, &layout, &spans), T + secs(40)).await;
     }
-    let delete = async |id, service, from_ms, to_ms| {
+    let delete = async |id, service, from, to| {
         let matcher = Matcher::new("service_name", MatchOp::Equal, service).expect("valid");
         let deletion = DeleteRequest {
             id: DeleteId(id),
@@ -456,34 +488,34 @@ async fn deleted_data_has_no_samples_but_stays_in_the_counter() {
             groups: Some(vec![matcher]),
             naming: Naming::default(),
             series: vec![Matcher::new("", MatchOp::Equal, "none").expect("valid")],
-            range: TimeRange { from_ms, to_ms },
+            range: TimeRange { from, to },
         };
         world.store.delete(deletion).await.expect("every shard answers");
     };
     let counters = async || {
-        let answer = world.select("default", CALLS, T - 60_000, T + 40_000).await;
+        let answer = world.select("default", CALLS, T - secs(60), T + secs(40)).await;
         let of = |series: &Series| {
             (series.labels.get("service_name").unwrap_or_default().to_owned(), points(series))
         };
         answer.series.iter().map(of).collect::<std::collections::BTreeMap<_, _>>()
     };
     let all = vec![(0, 0.0), (10_000, 1.0), (20_000, 2.0), (30_000, 3.0), (40_000, 4.0)];
-    delete(1, "a", T + 10_000, T + 30_000).await;
+    delete(1, "a", T + secs(10), T + secs(30)).await;
     let part = vec![(0, 0.0), (10_000, 1.0), (40_000, 4.0)];
     assert_eq!(counters().await, [("a".into(), part.clone()), ("b".into(), all.clone())].into());
     world.store.checkpoint().await.expect("the disk is well");
     assert_eq!(counters().await, [("a".into(), part), ("b".into(), all.clone())].into());
-    delete(2, "a", i64::MIN, i64::MAX).await;
+    delete(2, "a", Timestamp::MIN, Timestamp::MAX).await;
     assert_eq!(counters().await, [("b".into(), all)].into());
 
     let source = SpanSeries::new(
         world.store.clone(),
         Options::default(),
-        Arc::new(ManualClock::at_ms(T + 40_000)),
+        Arc::new(ManualClock::at(T + secs(40))),
     );
     let tenant = Tenant::default();
-    let end = T + 40_000;
-    let everything = Selection { tenant, matchers: Vec::new(), start: 0, end };
+    let end = T + secs(40);
+    let everything = Selection { tenant, matchers: Vec::new(), start: Timestamp::EPOCH, end };
     let labels = labels_of(&source, &everything).await;
     assert!(labels.iter().all(|labels| labels.get("service_name") == Some("b")));
     assert_eq!(labels.len(), 17 + 3);
@@ -492,20 +524,21 @@ async fn deleted_data_has_no_samples_but_stays_in_the_counter() {
 #[tokio::test]
 async fn repeated_delete_keeps_data_that_came_after_the_first() {
     let mut world = World::new().await;
-    let spans = |window| World::spans("default", "a", &Layout::default(), &[(T + window, 1)]);
+    let spans =
+        |seconds| World::spans("default", "a", &Layout::default(), &[(T + secs(seconds), 1)]);
     let deletion = DeleteRequest {
         id: DeleteId(1),
         tenant: Tenant::default(),
         groups: Some(Vec::new()),
         naming: Naming::default(),
         series: Vec::new(),
-        range: TimeRange { from_ms: i64::MIN, to_ms: i64::MAX },
+        range: TimeRange::ALL,
     };
-    world.ship(1, spans(10_000), T + 10_000).await;
+    world.ship(1, spans(10), T + secs(10)).await;
     world.store.delete(deletion.clone()).await.expect("every shard answers");
-    world.ship(1, spans(20_000), T + 20_000).await;
+    world.ship(1, spans(20), T + secs(20)).await;
     world.store.delete(deletion).await.expect("every shard answers");
-    let answer = world.select("default", CALLS, T - 60_000, T + 20_000).await;
+    let answer = world.select("default", CALLS, T - secs(60), T + secs(20)).await;
     assert_eq!(points(&answer.series[0]), [(10_000, 1.0), (20_000, 2.0)]);
 }
 
@@ -513,14 +546,17 @@ async fn repeated_delete_keeps_data_that_came_after_the_first() {
 async fn exemplars_belong_to_calls_and_to_their_bucket() {
     let mut world = World::new().await;
     let tenant = Tenant::default();
-    let spans = World::spans("default", "a", &Layout::default(), &[(T + 10_000, 3)]);
+    let spans = World::spans("default", "a", &Layout::default(), &[(T + secs(10), 3)]);
     let content = spans.tenants[&tenant].clone();
     let group = *content.layouts.values().next().expect("one").groups.keys().next().expect("one");
-    world.ship(1, spans, T + 10_000).await;
+    world.ship(1, spans, T + secs(10)).await;
     let mut exemplars = Exemplars::default();
     let ids = SpanIds { trace: [7; 16], span: [8; 8] };
-    let of_minute =
-        |end_ms, ms: u64| Exemplar { duration_ns: ms * 1_000_000, end_ms: T + end_ms, ids };
+    let of_minute = |after_ms, ms: u64| Exemplar {
+        duration_ns: ms * 1_000_000,
+        end: T + Millis::from_ms(after_ms),
+        ids,
+    };
     [of_minute(5_000, 3), of_minute(65_000, 60_000)].into_iter().for_each(|one| exemplars.add(one));
     let payload = encode_exemplars(&[(tenant.clone(), [(group, exemplars)].into())].into()).into();
     let shard = ShardId(group.shard(world.store.shards()));
@@ -530,18 +566,18 @@ async fn exemplars_belong_to_calls_and_to_their_bucket() {
     let source = SpanSeries::new(
         world.store.clone(),
         Options::default(),
-        Arc::new(ManualClock::at_ms(T + 60_000)),
+        Arc::new(ManualClock::at(T + secs(60))),
     );
     let ask = async |name, (start, end)| {
         let matchers = vec![Matcher::new("__name__", MatchOp::Equal, name).expect("valid")];
-        let start = T + start;
-        let end = T + end;
+        let start = T + Millis::from_ms(start);
+        let end = T + Millis::from_ms(end);
         let selection = Selection { tenant: tenant.clone(), matchers, start, end };
         let found = source.exemplars(&selection).await.expect("answers");
         assert_eq!((found.warnings, found.infos), (vec![], vec![]));
         let le = |series: &SeriesExemplars| series.labels.get("le").map(str::to_owned);
         let ends = |series: &SeriesExemplars| {
-            series.exemplars.iter().map(|one| one.end_ms - T).collect::<Vec<_>>()
+            series.exemplars.iter().map(|one| (one.end - T).as_ms()).collect::<Vec<_>>()
         };
         found.series.iter().map(|series| (le(series), ends(series))).collect::<Vec<_>>()
     };

@@ -4,6 +4,7 @@ use futures::future::try_join_all;
 use tributary_model::Tenant;
 use tributary_proto::query::{Cardinality, FieldValues, ShardStatistics, TenantSize};
 use tributary_store::{Members, View};
+use tributary_time::Timestamp;
 
 use super::lag::AwaitedData;
 use super::nodes::{open_request, statistics_of_other};
@@ -66,7 +67,7 @@ async fn shard_statistics(
 ) -> Result<ShardStatistics, SourceError> {
     let mut statistics = ShardStatistics {
         bounds_ns: present_bounds(used_bounds(view, requested)),
-        complete_to_ms: view.completeness().complete_to_ms,
+        complete_to_ms: view.completeness().complete_to.map(Timestamp::as_ms),
         ..ShardStatistics::default()
     };
     for tenant in view.tenants() {
@@ -87,11 +88,11 @@ async fn shard_statistics(
     Ok(statistics)
 }
 
-fn cardinality(Members { day_ms, count, fields }: Members) -> Cardinality {
+fn cardinality(Members { day, count, fields }: Members) -> Cardinality {
     let fields = fields.into_iter().map(|field| FieldValues {
         name: field.name,
         values: field.values,
         largest: field.largest.into_iter().collect(),
     });
-    Cardinality { day_ms, count, fields: fields.collect() }
+    Cardinality { day_ms: day.map(Timestamp::as_ms), count, fields: fields.collect() }
 }

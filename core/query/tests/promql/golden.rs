@@ -9,6 +9,7 @@ use serde_json::Value as Json;
 use tributary_model::{Labels, Tenant};
 use tributary_query::source::SeriesSource;
 use tributary_query::{Engine, Params, Steps, Value};
+use tributary_time::{Millis, Timestamp};
 
 use crate::stored::{self, FloatSeries};
 use crate::support::MemorySource;
@@ -20,7 +21,7 @@ const TOLERANCE: f64 = 1e-5;
 const PASSED: usize = 262;
 /// The time up to which samples are checkpointed. It is the middle of the range that all queries
 /// have, so they read both the tables and the head.
-const CHECKPOINT_MS: i64 = 1_700_004_500_000;
+const CHECKPOINT: Timestamp = Timestamp::from_secs(1_700_004_500);
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn in_memory(folder: &Path) {
@@ -33,7 +34,7 @@ pub(crate) async fn in_memory(folder: &Path) {
 
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 pub(crate) async fn in_the_store(folder: &Path) {
-    let source = stored::source_with(&series(folder), CHECKPOINT_MS).await;
+    let source = stored::source_with(&series(folder), CHECKPOINT).await;
     check_all(&source, folder, "golden, through the store").await;
 }
 
@@ -41,9 +42,10 @@ fn series(folder: &Path) -> Vec<FloatSeries> {
     let path = folder.join("data.jsonl.gz");
     let series = lines(&path).map(|line| {
         let samples = line["samples"].as_array().expect("samples");
-        let samples = samples
-            .iter()
-            .map(|s| (s[0].as_i64().expect("milliseconds"), s[1].as_f64().expect("a number")));
+        let samples = samples.iter().map(|sample| {
+            let time = Timestamp::from_ms(sample[0].as_i64().expect("milliseconds"));
+            (time, sample[1].as_f64().expect("a number"))
+        });
         (labels(&line["metric"]), samples.collect())
     });
     series.collect()
@@ -66,8 +68,12 @@ async fn check_all(source: &dyn SeriesSource, folder: &Path, name: &str) {
 }
 
 async fn check(source: &dyn SeriesSource, query: &str, expected: &Json) -> Result<(), String> {
-    let millis = |key: &str| expected[key].as_i64().expect("seconds") * 1_000;
-    let steps = Steps { start: millis("start"), end: millis("end"), step: millis("step") };
+    let seconds = |key: &str| expected[key].as_i64().expect("seconds");
+    let steps = Steps {
+        start: Timestamp::from_secs(seconds("start")),
+        end: Timestamp::from_secs(seconds("end")),
+        step: Millis::from_secs(seconds("step")),
+    };
     let answer =
         Engine::default().range(source, &Tenant::default(), query, steps, &Params::default()).await;
     let answer = match (answer, expected.get("error")) {
@@ -107,11 +113,12 @@ async fn check(source: &dyn SeriesSource, query: &str, expected: &Json) -> Resul
             ));
         }
         for (&(time, value), expected) in got.points.iter().zip(values) {
-            let expected_time = (expected[0].as_f64().expect("seconds") * 1_000.0).round() as i64;
+            let time_ms = time.as_ms();
+            let expected_ms = (expected[0].as_f64().expect("seconds") * 1_000.0).round() as i64;
             let expected: f64 = text(&expected[1]).parse().expect("a float");
-            if time != expected_time || !close(value, expected) {
+            if time_ms != expected_ms || !close(value, expected) {
                 return Err(format!(
-                    "{labels} has {value} at {time}, expected {expected} at {expected_time}"
+                    "{labels} has {value} at {time_ms}, expected {expected} at {expected_ms}"
                 ));
             }
         }

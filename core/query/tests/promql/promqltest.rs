@@ -24,10 +24,11 @@ use tributary_query::{
     Engine, Error, MemoryCheck, Params, QueryResult, Sample, SharedHistogram, Steps, Value,
     notation,
 };
+use tributary_time::{Millis, Timestamp};
 
 const TOLERANCE: f64 = 1e-6;
 
-type Samples = BTreeMap<i64, SampleValue>;
+type Samples = BTreeMap<Timestamp, SampleValue>;
 type Points = Vec<Option<SampleValue>>;
 
 /// Scripts of experimental features. The engine that wrote them had all of these switched on.
@@ -142,7 +143,7 @@ async fn run(name: &str, text: &str, is_verbose: bool) -> Script {
 }
 
 impl Script {
-    fn load(&mut self, line: &str, step: i64) {
+    fn load(&mut self, line: &str, step: Millis) {
         let (metric, values) = split_metric(line);
         if values.starts_with("@st") {
             return;
@@ -151,7 +152,7 @@ impl Script {
         let samples = self.series.entry(labels).or_default();
         for (index, value) in points(values).into_iter().enumerate() {
             if let Some(value) = value {
-                samples.insert(index as i64 * step, value);
+                samples.insert(Timestamp::EPOCH + index as i64 * step, value);
             }
         }
     }
@@ -169,31 +170,35 @@ impl Script {
         }
         if kind == "range" {
             let [_, start, _, end, _, step] = std::array::from_fn(|_| word(&mut query));
-            let steps =
-                Steps { start: duration(start), end: duration(end), step: duration(step).max(1) };
+            let steps = Steps {
+                start: timestamp(start),
+                end: timestamp(end),
+                step: duration(step).max(Millis::ONE),
+            };
             let expected = Expected::parse(command, &block[1..], steps)?;
             return expected.check(range(&source, query, steps).await);
         }
         let time = if query.starts_with("at ") {
             let _keyword = word(&mut query);
-            duration(word(&mut query))
+            timestamp(word(&mut query))
         } else {
-            0
+            Timestamp::EPOCH
         };
         let mut expected = Expected::parse(command, &block[1..], Steps::instant(time))?;
         expected.check(instant(&source, query, time).await)?;
         let Ok(tree) = promql_parser::parser::parse(query) else { return Ok(()) };
         if let Some(fixed) = fixed(tree.clone(), time) {
-            let others = match time {
+            let others = match time.as_ms() {
                 0 => vec![-1_000, 0, 1_000],
-                _ => vec![-10 * time, 0, time / 5, time, 10 * time],
+                ms => vec![-10 * ms, 0, ms / 5, ms, 10 * ms],
             };
-            for other in others {
+            for other_ms in others {
+                let other = Timestamp::from_ms(other_ms);
                 if !expected.has_ranges {
                     expected.steps = Steps::instant(other);
                 }
                 let outcome = expected.check(instant(&source, &fixed, other).await);
-                outcome.map_err(|problem| format!("{fixed} at {other} ms: {problem}"))?;
+                outcome.map_err(|problem| format!("{fixed} at {other_ms} ms: {problem}"))?;
             }
         }
         let depends_on_range =
@@ -203,13 +208,18 @@ impl Script {
             return Ok(());
         }
         expected.steps = Steps::instant(time);
-        let steps = Steps { start: time - 60_000, end: time + 60_000, step: 60_000 };
+        let step = Millis::MINUTE;
+        let steps = Steps { start: time - step, end: time + step, step };
         let answer = range(&source, query, steps).await.map(|answer| at(answer, time, &tree));
         expected.check(answer).map_err(|problem| format!("as a range: {problem}"))
     }
 }
 
-async fn instant(source: &MemorySource, query: &str, time: i64) -> Result<QueryResult, Error> {
+async fn instant(
+    source: &MemorySource,
+    query: &str,
+    time: Timestamp,
+) -> Result<QueryResult, Error> {
     let tenant = Tenant::default();
     let params = Params::default();
     Engine::default().instant(source, &tenant, query, time, &params).await
@@ -222,7 +232,7 @@ async fn range(source: &MemorySource, query: &str, steps: Steps) -> Result<Query
 }
 
 /// The values that a range query has at one time, as an instant query gives them.
-fn at(answer: QueryResult, time: i64, tree: &Expr) -> QueryResult {
+fn at(answer: QueryResult, time: Timestamp, tree: &Expr) -> QueryResult {
     let Value::Matrix(series) = answer.value else { panic!("not a matrix: {:?}", answer.value) };
     let samples = series.into_iter().filter_map(|series| {
         let (time, value) = series.stored_points().into_iter().find(|point| point.0 == time)?;
@@ -246,7 +256,7 @@ fn at(answer: QueryResult, time: i64, tree: &Expr) -> QueryResult {
 
 /// The query with `@ time` at each selector. `None` if it has a function that depends on the
 /// evaluation time.
-fn fixed(mut tree: Expr, time: i64) -> Option<String> {
+fn fixed(mut tree: Expr, time: Timestamp) -> Option<String> {
     const DEPENDENT: [&str; 10] = [
         "days_in_month",
         "day_of_month",
@@ -286,7 +296,7 @@ fn fixed(mut tree: Expr, time: i64) -> Option<String> {
             Expr::Extension(_) => false,
         }
     }
-    let at = AtModifier::At(UNIX_EPOCH + Duration::from_millis(time.try_into().ok()?));
+    let at = AtModifier::At(UNIX_EPOCH + Duration::from_millis(time.as_ms().try_into().ok()?));
     fix(&mut tree, &at).then(|| tree.to_string())
 }
 
@@ -397,8 +407,8 @@ impl Expected {
                     // expect range vector from START to END step STEP
                     expected.has_ranges = true;
                     expected.steps = Steps {
-                        start: duration(words[4]),
-                        end: duration(words[6]),
+                        start: timestamp(words[4]),
+                        end: timestamp(words[6]),
                         step: duration(words[8]),
                     };
                 }
@@ -547,10 +557,15 @@ fn number(word: &str) -> Option<f64> {
     }
 }
 
-/// A duration such as `1m30s`, or a number of seconds, in milliseconds.
-fn duration(text: &str) -> i64 {
+/// A time, written as the duration since the epoch.
+fn timestamp(text: &str) -> Timestamp {
+    Timestamp::EPOCH + duration(text)
+}
+
+/// A duration such as `1m30s`, or a number of seconds.
+fn duration(text: &str) -> Millis {
     if let Ok(seconds) = text.parse::<f64>() {
-        return (seconds * 1000.0) as i64;
+        return Millis::from_ms((seconds * 1000.0) as i64);
     }
     let (sign, text) = text.strip_prefix('-').map_or((1, text), |text| (-1, text));
     let mut sum = 0;
@@ -577,5 +592,5 @@ fn duration(text: &str) -> i64 {
         digits = 0;
         rest = &rest[unit.len()..];
     }
-    sign * sum
+    Millis::from_ms(sign * sum)
 }

@@ -3,6 +3,7 @@
 use crate::support::MemorySource;
 use tributary_model::{Labels, Tenant};
 use tributary_query::{Engine, Error, Params, Steps};
+use tributary_time::{Millis, Timestamp};
 use tributary_traffic::Rng;
 
 const SEEDS: [&str; 10] = [
@@ -77,19 +78,24 @@ async fn mutated_queries_are_answered_or_refused() {
     let source = MemorySource::default();
     for (name, x) in [("a", "1"), ("a", "2"), ("b", "1"), ("a_bucket", "1")] {
         let labels = Labels::from_pairs([("__name__", name), ("x", x), ("le", "+Inf")]);
-        let samples = (0..20).map(|i| (i * 15_000, (i % 7) as f64)).collect();
-        source.add(labels, samples, (x == "2").then_some(200_000));
+        let samples = (0..20).map(|i| (Timestamp::from_secs(i * 15), (i % 7) as f64)).collect();
+        source.add(labels, samples, (x == "2").then_some(Timestamp::from_secs(200)));
     }
     let rounds = std::env::var("PROMQL_FUZZ_ROUNDS").ok().and_then(|n| n.parse().ok());
     let engine = Engine::default();
     let tenant = Tenant::default();
     let params = Params::default();
-    let steps = Steps { start: 0, end: 330_000, step: 30_000 };
+    let steps = Steps {
+        start: Timestamp::EPOCH,
+        end: Timestamp::from_secs(330),
+        step: Millis::from_secs(30),
+    };
     let mut rng = Rng::new(1);
     let mut answered = 0;
     for round in 0..rounds.unwrap_or(1_500) {
         let query = mutated(SEEDS[round % SEEDS.len()], &mut rng);
-        let instant = engine.instant(&source, &tenant, &query, 300_000, &params).await;
+        let instant =
+            engine.instant(&source, &tenant, &query, Timestamp::from_secs(300), &params).await;
         let range = engine.range(&source, &tenant, &query, steps, &params).await;
         for answer in [instant, range] {
             match answer {

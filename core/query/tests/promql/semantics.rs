@@ -7,10 +7,13 @@ use tributary_model::{Labels, NativeHistogram, SampleValue, Tenant};
 use tributary_query::source::Series;
 use tributary_query::{Engine, Error, MemoryCheck, Options, Params, QueryResult, Steps, Value};
 use tributary_runtime::Budget;
+use tributary_time::{Millis, Timestamp};
 
-const SECOND: i64 = 1_000;
-const MINUTE: i64 = 60 * SECOND;
 const STALE: f64 = f64::from_bits(SampleValue::STALE_BITS);
+
+fn at(seconds: i64) -> Timestamp {
+    Timestamp::from_secs(seconds)
+}
 
 /// Series written as `name{label="value"}`, with samples at `(seconds, value)`.
 fn source_with(series: &[(&str, &[(i64, f64)])]) -> MemorySource {
@@ -20,8 +23,8 @@ fn source_with(series: &[(&str, &[(i64, f64)])]) -> MemorySource {
 fn complete(series: &[(&str, &[(i64, f64)])], complete_to: Option<i64>) -> MemorySource {
     let source = MemorySource::default();
     for (text, samples) in series {
-        let samples = samples.iter().map(|&(seconds, value)| (seconds * SECOND, value));
-        source.add(labels(text), samples.collect(), complete_to.map(|seconds| seconds * SECOND));
+        let samples = samples.iter().map(|&(seconds, value)| (at(seconds), value));
+        source.add(labels(text), samples.collect(), complete_to.map(at));
     }
     source
 }
@@ -34,7 +37,7 @@ fn labels(text: &str) -> Labels {
 async fn instant(source: &MemorySource, query: &str, seconds: i64) -> Result<QueryResult, Error> {
     let tenant = Tenant::default();
     let params = Params::default();
-    Engine::default().instant(source, &tenant, query, seconds * SECOND, &params).await
+    Engine::default().instant(source, &tenant, query, at(seconds), &params).await
 }
 
 async fn range(
@@ -43,7 +46,7 @@ async fn range(
     seconds: (i64, i64, i64),
 ) -> Result<QueryResult, Error> {
     let (start, end, step) = seconds;
-    let steps = Steps { start: start * SECOND, end: end * SECOND, step: step * SECOND };
+    let steps = Steps { start: at(start), end: at(end), step: Millis::from_secs(step) };
     Engine::default().range(source, &Tenant::default(), query, steps, &Params::default()).await
 }
 
@@ -68,7 +71,7 @@ async fn rows(source: &MemorySource, query: &str, seconds: (i64, i64, i64)) -> V
     let row = |series: &tributary_query::RangeSeries| {
         let times = (start..=end).step_by(step as usize);
         let cells = times.map(|t| {
-            let point = series.points.iter().find(|(time, _)| *time == t * SECOND);
+            let point = series.points.iter().find(|(time, _)| *time == at(t));
             point.map_or("-".to_owned(), |(_, value)| value.to_string())
         });
         format!("{} {}", series.labels, cells.collect::<Vec<_>>().join(" "))
@@ -129,7 +132,7 @@ async fn a_series_is_taken_as_of_its_completeness() {
     // The result's time stays the evaluation time.
     let answer = instant(&incomplete, "a", 120).await.expect("answers");
     let Value::Vector(vector) = answer.value else { panic!("not a vector") };
-    assert_eq!(vector[0].time, 120 * SECOND);
+    assert_eq!(vector[0].time, at(120));
 }
 
 #[tokio::test]
@@ -149,7 +152,7 @@ async fn the_raw_edge_can_be_asked_for() {
     let params = Params { latency_offset_zero: true };
     let engine = Engine::default();
     let tenant = Tenant::default();
-    let answer = engine.instant(&incomplete, &tenant, "a", 110 * SECOND, &params).await;
+    let answer = engine.instant(&incomplete, &tenant, "a", at(110), &params).await;
     let Value::Vector(vector) = answer.expect("answers").value else { panic!("not a vector") };
     assert_eq!(vector[0].value, 1.5);
 }
@@ -157,7 +160,7 @@ async fn the_raw_edge_can_be_asked_for() {
 #[tokio::test]
 async fn complete_and_plain_series_stand_side_by_side() {
     let source = complete(&[("a", &[(100, 1.0), (110, 2.0)])], Some(100));
-    source.add(labels("b"), vec![(100 * SECOND, 10.0), (110 * SECOND, 20.0)], None);
+    source.add(labels("b"), vec![(at(100), 10.0), (at(110), 20.0)], None);
     assert_eq!(value(&source, "a + ignoring() b", 110).await, Some(21.0));
 }
 
@@ -313,11 +316,11 @@ async fn rates_of_what_may_be_no_counter_are_told() {
 async fn instant_queries_answer_every_type() {
     let source = source_with(&[("a", &[(0, 1.0), (30, STALE), (60, 2.0)])]);
     let answer = async |query: &str| instant(&source, query, 60).await.expect(query).value;
-    assert_eq!(answer("1 + time()").await, Value::Scalar(MINUTE, 61.0));
-    assert_eq!(answer("2 >bool 1").await, Value::Scalar(MINUTE, 1.0));
-    assert_eq!(answer("('text')").await, Value::String(MINUTE, "text".into()));
+    assert_eq!(answer("1 + time()").await, Value::Scalar(at(60), 61.0));
+    assert_eq!(answer("2 >bool 1").await, Value::Scalar(at(60), 1.0));
+    assert_eq!(answer("('text')").await, Value::String(at(60), "text".into()));
     let Value::Matrix(matrix) = answer("a[2m]").await else { panic!("not a matrix") };
-    assert_eq!(matrix[0].points, [(0, 1.0), (MINUTE, 2.0)]);
+    assert_eq!(matrix[0].points, [(at(0), 1.0), (at(60), 2.0)]);
 }
 
 #[tokio::test]
@@ -338,7 +341,7 @@ async fn range_queries_answer_numbers_only() {
 async fn large_queries_are_cut_short() {
     let source = source_with(&[("a", &[(0, 1.0)])]);
     let options = Options { max_samples: 100, ..Options::default() };
-    let steps = Steps { start: 0, end: 200 * SECOND, step: SECOND };
+    let steps = Steps { start: at(0), end: at(200), step: Millis::SECOND };
     let tenant = Tenant::default();
     let params = Params::default();
     let answer = Engine::new(options).range(&source, &tenant, "a", steps, &params).await;
@@ -397,7 +400,7 @@ async fn the_limit_covers_all_subqueries_of_a_query() {
     let tenant = Tenant::default();
     let params = Params::default();
     let subquery = "sum_over_time(vector(1)[200s:1s])";
-    let ask = async |query: &str| engine.instant(&source, &tenant, query, MINUTE, &params).await;
+    let ask = async |query: &str| engine.instant(&source, &tenant, query, at(60), &params).await;
     assert!(ask(subquery).await.is_ok());
     let e = ask(&[subquery; 5].join(" + ")).await.expect_err("too many samples");
     assert!(e.to_string().contains("exceed the limit of 3000"), "{e}");
@@ -412,7 +415,7 @@ async fn a_large_allocation_is_checked_before_it_is_made() {
     let source = source_with(&[]);
     let tenant = Tenant::default();
     let params = Params::default();
-    let ask = async |query: &str| engine.instant(&source, &tenant, query, MINUTE, &params).await;
+    let ask = async |query: &str| engine.instant(&source, &tenant, query, at(60), &params).await;
     assert!(ask("sum_over_time(vector(1)[200s:1s])").await.is_ok());
     let e = ask("sum_over_time(vector(1)[1000000s:1s])").await.expect_err("memory is short");
     assert!(e.to_string().contains("no memory"), "{e}");
@@ -423,14 +426,13 @@ async fn a_repeated_histogram_counts_once_unless_each_repetition_is_returned() {
     let positive = (0..100).map(|index| (index, 1.0)).collect();
     let histogram = NativeHistogram { count: 100.0, positive, ..NativeHistogram::default() };
     let value = SampleValue::from(&histogram);
-    let points: Vec<_> = (1..=1000).map(|second| (second * SECOND, value.clone())).collect();
+    let points: Vec<_> = (1..=1000).map(|second| (at(second), value.clone())).collect();
     let source = MemorySource::default();
     source.add_series(Series::from_points(labels("h"), &points, &MemoryCheck::default()).unwrap());
     let engine = Engine::new(Options { max_samples: 10_000, ..Options::default() });
     let tenant = Tenant::default();
     let params = Params::default();
-    let ask =
-        async |query: &str| engine.instant(&source, &tenant, query, 60 * MINUTE, &params).await;
+    let ask = async |query: &str| engine.instant(&source, &tenant, query, at(3600), &params).await;
     for (function, count) in [("sum", 100_000.0), ("avg", 100.0)] {
         let answer = ask(&format!("histogram_count({function}_over_time(h[1h]))")).await.unwrap();
         assert!(matches!(answer.value, Value::Vector(samples) if samples[0].value == count));
@@ -441,7 +443,7 @@ async fn a_repeated_histogram_counts_once_unless_each_repetition_is_returned() {
 #[tokio::test]
 async fn a_query_that_takes_too_long_is_cut_short_at_a_yield() {
     let options = Options { timeout: Duration::ZERO, ..Options::default() };
-    let steps = Steps { start: 0, end: 10_000 * SECOND, step: SECOND };
+    let steps = Steps { start: at(0), end: at(10_000), step: Millis::SECOND };
     let tenant = Tenant::default();
     let params = Params::default();
     let query = "1 + 1".to_owned() + &" + vector(1)".repeat(400);
@@ -491,7 +493,7 @@ async fn computed_labels_are_limited_and_count_as_memory() {
     let engine = Engine::new(Options { max_samples: 500, ..Options::default() });
     let query = (0..3).fold(first, join);
     let tenant = Tenant::default();
-    let answer = engine.instant(&source, &tenant, &query, 0, &Params::default()).await;
+    let answer = engine.instant(&source, &tenant, &query, at(0), &Params::default()).await;
     assert!(matches!(answer, Err(Error::TooManySamples { .. })), "{answer:?}");
 }
 
@@ -502,7 +504,7 @@ async fn large_queries_of_two_tenants_take_turns() {
     let source = source_with(&[]);
     let params = Params::default();
     let ask = async |tenant, query: &str| {
-        engine.instant(&source, &Tenant::new(tenant).unwrap(), query, 0, &params).await
+        engine.instant(&source, &Tenant::new(tenant).unwrap(), query, at(0), &params).await
     };
     // Each query is large from its start. The first has a billion values to compare.
     let endless = "max_over_time(max_over_time(vector(time())[1h:1s])[25d:1s])";

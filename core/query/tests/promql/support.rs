@@ -5,8 +5,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tributary_model::Labels;
-use tributary_query::source::{Selection, Series, SeriesSet, SeriesSource, SourceError, TimeMs};
+use tributary_query::source::{Selection, Series, SeriesSet, SeriesSource, SourceError};
 use tributary_store::Matcher;
+use tributary_time::Timestamp;
 
 #[derive(Default)]
 pub(crate) struct MemorySource {
@@ -17,8 +18,8 @@ impl MemorySource {
     pub(crate) fn add(
         &self,
         labels: Labels,
-        samples: Vec<(TimeMs, f64)>,
-        complete_to: Option<TimeMs>,
+        samples: Vec<(Timestamp, f64)>,
+        complete_to: Option<Timestamp>,
     ) {
         let (times, values): (Vec<_>, Vec<_>) = samples.into_iter().unzip();
         self.add_series(Series {

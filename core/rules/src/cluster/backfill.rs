@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::Tenant;
 use tributary_proto::EdgeId;
+use tributary_time::Timestamp;
 
 use super::document::{Key, Kind};
 use super::scheduled_group::ScheduledGroup;
@@ -14,7 +15,7 @@ use crate::evaluation::Gap;
 pub(crate) const OUTAGES: &str = "outages";
 
 /// Edges, each with the time from which on rules were evaluated without its data.
-pub type Outages = BTreeMap<EdgeId, i64>;
+pub type Outages = BTreeMap<EdgeId, Timestamp>;
 
 /// Selects rules by the names of their file, rule group and rule. An empty name matches any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,10 +29,10 @@ pub struct RuleFilter {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backfill {
     pub filter: RuleFilter,
-    /// The start of the range to fill in. Both it and `to_ms` are included.
-    pub from_ms: i64,
-    pub to_ms: i64,
-    pub ordered_ms: i64,
+    /// The start of the range to fill in. Both it and `to` are included.
+    pub from: Timestamp,
+    pub to: Timestamp,
+    pub ordered_at: Timestamp,
     /// The progress, in thousandths.
     pub permille: u32,
     pub is_finished: bool,
@@ -39,12 +40,12 @@ pub struct Backfill {
     pub errors: Vec<String>,
     /// The outages that the backfill **heals**, or none if an operator has ordered it. A healing
     /// backfill evaluates the recording and the alerting rules that these edges feed, and goes on
-    /// beyond `to_ms` to the present.
+    /// beyond `to` to the present.
     pub outages: Outages,
     /// The rules that are done, by [`ScheduledGroup::id_of`].
     pub(crate) done: BTreeSet<u64>,
     /// The rule that is being filled in, and its next timestamp.
-    pub(crate) position: Option<(u64, i64)>,
+    pub(crate) position: Option<(u64, Timestamp)>,
 }
 
 impl RuleFilter {
@@ -72,15 +73,16 @@ impl Backfill {
             return Kind::Healing.key(tenant, "");
         }
         let RuleFilter { file, group, rule } = &self.filter;
-        Kind::Backfill.key(tenant, &format!("{:015} {file:?} {group:?} {rule:?}", self.ordered_ms))
+        let ordered_ms = self.ordered_at.as_ms();
+        Kind::Backfill.key(tenant, &format!("{ordered_ms:015} {file:?} {group:?} {rule:?}"))
     }
 
     /// Whether this backfill has finished, and has replaced all values in a gap of a rule group.
     pub(crate) fn has_filled(&self, scheduled: &ScheduledGroup, gap: &Gap) -> bool {
         let mut recording = scheduled.group.rules.iter().filter(|rule| rule.alerting.is_none());
         self.is_finished
-            && self.from_ms <= gap.from_ms
-            && gap.to_ms <= self.to_ms
+            && self.from <= gap.from
+            && gap.to <= self.to
             && recording.all(|rule| self.done.contains(&scheduled.id_of(rule)))
     }
 }

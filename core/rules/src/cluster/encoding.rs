@@ -4,6 +4,7 @@
 
 use tributary_incidents::{Progress, Record};
 use tributary_model::Labels;
+use tributary_time::{Millis, Timestamp};
 
 use super::backfill::{Backfill, Outages, RuleFilter};
 use super::document::Document;
@@ -32,11 +33,13 @@ impl Document for Thresholds {
     type Message = proto::Thresholds;
 
     fn to_message(&self) -> Self::Message {
-        proto::Thresholds { within_ms_by_service: self.clone() }
+        let thresholds = self.iter().map(|(service, within)| (service.clone(), within.as_ms()));
+        proto::Thresholds { within_ms_by_service: thresholds.collect() }
     }
 
     fn from_message(message: Self::Message) -> Self {
-        message.within_ms_by_service
+        let thresholds = message.within_ms_by_service.into_iter();
+        thresholds.map(|(service, within_ms)| (service, Millis::from_ms(within_ms))).collect()
     }
 }
 
@@ -69,21 +72,21 @@ impl Document for GroupState {
 
     fn to_message(&self) -> Self::Message {
         proto::GroupState {
-            evaluated_ms: self.evaluated_ms,
+            evaluated_ms: self.evaluated_at.map(Timestamp::as_ms),
             seconds: self.seconds,
             gaps: self.gaps.iter().map(write_gap).collect(),
             rules: self.rules.iter().map(|(id, rule)| (*id, write_rule(rule))).collect(),
-            lacks_shards_since_ms: self.lacks_shards_since_ms,
+            lacks_shards_since_ms: self.lacks_shards_since.map(Timestamp::as_ms),
         }
     }
 
     fn from_message(message: Self::Message) -> Self {
         GroupState {
-            evaluated_ms: message.evaluated_ms,
+            evaluated_at: message.evaluated_ms.map(Timestamp::from_ms),
             seconds: message.seconds,
             gaps: message.gaps.into_iter().map(read_gap).collect(),
             rules: message.rules.into_iter().map(|(id, rule)| (id, read_rule(rule))).collect(),
-            lacks_shards_since_ms: message.lacks_shards_since_ms,
+            lacks_shards_since: message.lacks_shards_since_ms.map(Timestamp::from_ms),
         }
     }
 }
@@ -95,16 +98,16 @@ impl Document for Backfill {
         let RuleFilter { file, group, rule } = self.filter.clone();
         proto::Backfill {
             filter: Some(proto::RuleFilter { file, group, rule }),
-            from_ms: self.from_ms,
-            to_ms: self.to_ms,
-            ordered_ms: self.ordered_ms,
+            from_ms: self.from.as_ms(),
+            to_ms: self.to.as_ms(),
+            ordered_ms: self.ordered_at.as_ms(),
             permille: self.permille,
             is_finished: self.is_finished,
             errors: self.errors.clone(),
             done: self.done.iter().copied().collect(),
             position: self
                 .position
-                .map(|(rule, next_ms)| proto::BackfillPosition { rule, next_ms }),
+                .map(|(rule, next)| proto::BackfillPosition { rule, next_ms: next.as_ms() }),
             outages: self.heals().then(|| self.outages.to_message()),
         }
     }
@@ -113,14 +116,16 @@ impl Document for Backfill {
         let proto::RuleFilter { file, group, rule } = message.filter.unwrap_or_default();
         Backfill {
             filter: RuleFilter { file, group, rule },
-            from_ms: message.from_ms,
-            to_ms: message.to_ms,
-            ordered_ms: message.ordered_ms,
+            from: Timestamp::from_ms(message.from_ms),
+            to: Timestamp::from_ms(message.to_ms),
+            ordered_at: Timestamp::from_ms(message.ordered_ms),
             permille: message.permille,
             is_finished: message.is_finished,
             errors: message.errors,
             done: message.done.into_iter().collect(),
-            position: message.position.map(|position| (position.rule, position.next_ms)),
+            position: message
+                .position
+                .map(|position| (position.rule, Timestamp::from_ms(position.next_ms))),
             outages: message.outages.map(Outages::from_message).unwrap_or_default(),
         }
     }
@@ -130,13 +135,15 @@ impl Document for Outages {
     type Message = proto::Outages;
 
     fn to_message(&self) -> Self::Message {
-        let outages = self.iter().map(|(edge, from_ms)| (edge.to_string(), *from_ms));
+        let outages = self.iter().map(|(edge, from)| (edge.to_string(), from.as_ms()));
         proto::Outages { from_ms_by_edge: outages.collect() }
     }
 
     fn from_message(message: Self::Message) -> Self {
         let outages = message.from_ms_by_edge.into_iter();
-        outages.filter_map(|(edge, from_ms)| Some((edge.parse().ok()?, from_ms))).collect()
+        outages
+            .filter_map(|(edge, from_ms)| Some((edge.parse().ok()?, Timestamp::from_ms(from_ms))))
+            .collect()
     }
 }
 
@@ -144,34 +151,40 @@ impl Document for TargetPosition {
     type Message = proto::TargetPosition;
 
     fn to_message(&self) -> Self::Message {
-        let chunk = self.chunk.as_ref().map(|(end_ms, last_series)| proto::Chunk {
-            end_ms: *end_ms,
+        let chunk = self.chunk.as_ref().map(|(end, last_series)| proto::Chunk {
+            end_ms: end.as_ms(),
             last_series: last_series.as_ref().map(write_labels),
         });
         proto::TargetPosition {
-            sent_ms: self.sent_ms,
+            sent_ms: self.sent_until.as_ms(),
             chunk,
-            settled_ms: self.settled_ms,
-            abandoned_ms: self.abandoned_ms,
+            settled_ms: self.settled_until.as_ms(),
+            abandoned_ms: self.abandoned_until.as_ms(),
         }
     }
 
     fn from_message(message: Self::Message) -> Self {
         TargetPosition {
-            sent_ms: message.sent_ms,
-            chunk: message.chunk.map(|chunk| (chunk.end_ms, chunk.last_series.map(read_labels))),
-            settled_ms: message.settled_ms,
-            abandoned_ms: message.abandoned_ms,
+            sent_until: Timestamp::from_ms(message.sent_ms),
+            chunk: message.chunk.map(|chunk| {
+                (Timestamp::from_ms(chunk.end_ms), chunk.last_series.map(read_labels))
+            }),
+            settled_until: Timestamp::from_ms(message.settled_ms),
+            abandoned_until: Timestamp::from_ms(message.abandoned_ms),
         }
     }
 }
 
 fn write_gap(gap: &Gap) -> proto::Gap {
-    proto::Gap { from_ms: gap.from_ms, to_ms: gap.to_ms, reason: gap.reason.clone() }
+    proto::Gap { from_ms: gap.from.as_ms(), to_ms: gap.to.as_ms(), reason: gap.reason.clone() }
 }
 
 fn read_gap(gap: proto::Gap) -> Gap {
-    Gap { from_ms: gap.from_ms, to_ms: gap.to_ms, reason: gap.reason }
+    Gap {
+        from: Timestamp::from_ms(gap.from_ms),
+        to: Timestamp::from_ms(gap.to_ms),
+        reason: gap.reason,
+    }
 }
 
 fn write_rule(rule: &RuleState) -> proto::RuleState {
@@ -180,7 +193,7 @@ fn write_rule(rule: &RuleState) -> proto::RuleState {
         error: rule.error.clone(),
         late_edges: rule.late_edges.clone(),
         seconds: rule.seconds,
-        first_evaluated_ms: rule.first_evaluated_ms,
+        first_evaluated_ms: rule.first_evaluated_at.map(Timestamp::as_ms),
     }
 }
 
@@ -190,42 +203,44 @@ fn read_rule(rule: proto::RuleState) -> RuleState {
         error: rule.error,
         late_edges: rule.late_edges,
         seconds: rule.seconds,
-        first_evaluated_ms: rule.first_evaluated_ms,
+        first_evaluated_at: rule.first_evaluated_ms.map(Timestamp::from_ms),
     }
 }
 
 fn write_alert(alert: &Alert) -> proto::Alert {
-    let (fired_ms, resolved_ms) = match alert.phase {
+    let (fired_at, resolved_at) = match alert.phase {
         AlertPhase::Pending => (None, None),
-        AlertPhase::Firing { fired_ms } => (Some(fired_ms), None),
-        AlertPhase::Resolved { fired_ms, resolved_ms } => (Some(fired_ms), Some(resolved_ms)),
+        AlertPhase::Firing { fired_at } => (Some(fired_at), None),
+        AlertPhase::Resolved { fired_at, resolved_at } => (Some(fired_at), Some(resolved_at)),
     };
     proto::Alert {
         labels: Some(write_labels(&alert.labels)),
         annotations: Some(write_labels(&alert.annotations)),
         value_bits: alert.value_bits,
-        active_ms: alert.active_ms,
-        fired_ms,
-        resolved_ms,
-        keep_firing_since_ms: alert.keep_firing_since_ms,
+        active_ms: alert.active_at.as_ms(),
+        fired_ms: fired_at.map(Timestamp::as_ms),
+        resolved_ms: resolved_at.map(Timestamp::as_ms),
+        keep_firing_since_ms: alert.keep_firing_since.map(Timestamp::as_ms),
     }
 }
 
 fn read_alert(alert: proto::Alert) -> Alert {
-    let phase = match (alert.fired_ms, alert.resolved_ms) {
+    let fired_at = alert.fired_ms.map(Timestamp::from_ms);
+    let resolved_at = alert.resolved_ms.map(Timestamp::from_ms);
+    let phase = match (fired_at, resolved_at) {
         (None, _) => AlertPhase::Pending,
-        (Some(fired_ms), None) => AlertPhase::Firing { fired_ms },
-        (Some(fired_ms), Some(resolved_ms)) => AlertPhase::Resolved { fired_ms, resolved_ms },
+        (Some(fired_at), None) => AlertPhase::Firing { fired_at },
+        (Some(fired_at), Some(resolved_at)) => AlertPhase::Resolved { fired_at, resolved_at },
     };
     Alert {
         labels: alert.labels.map(read_labels).unwrap_or_default(),
         annotations: alert.annotations.map(read_labels).unwrap_or_default(),
         value_bits: alert.value_bits,
         phase,
-        active_ms: alert.active_ms,
-        keep_firing_since_ms: alert.keep_firing_since_ms,
+        active_at: Timestamp::from_ms(alert.active_ms),
+        keep_firing_since: alert.keep_firing_since_ms.map(Timestamp::from_ms),
         // A new evaluator sends all alerts again.
-        sent_ms: None,
+        sent_at: None,
     }
 }
 

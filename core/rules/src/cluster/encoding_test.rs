@@ -4,9 +4,14 @@
 use std::fmt::Debug;
 
 use expect_test::{Expect, expect};
+use tributary_time::{Millis, Timestamp};
 
 use super::*;
 use crate::cluster::document::{pack, unpack};
+
+fn at(ms: i64) -> Timestamp {
+    Timestamp::from_ms(ms)
+}
 
 /// Also checks that the document is read back as it was.
 fn check<T: Document + PartialEq + Debug>(document: T, expected: Expect) {
@@ -24,7 +29,10 @@ fn files_and_thresholds_keep_their_bytes() {
         expect!["0a0a67726f7570733a205b5d1001"],
     );
     check(proto::StoredFile::default(), expect![""]);
-    check(Thresholds::from([("cart".into(), 5_000)]), expect!["0a090a0463617274108827"]);
+    check(
+        Thresholds::from([("cart".into(), Millis::from_secs(5))]),
+        expect!["0a090a0463617274108827"],
+    );
 }
 
 #[test]
@@ -34,27 +42,27 @@ fn state_of_a_rule_group_keeps_its_bytes() {
         annotations: Labels::from_pairs([("c", "3")]),
         value_bits: value.to_bits(),
         phase,
-        active_ms: 1,
-        keep_firing_since_ms: Some(2),
-        sent_ms: None,
+        active_at: at(1),
+        keep_firing_since: Some(at(2)),
+        sent_at: None,
     };
     let rule = RuleState {
         alerts: vec![
             alert(AlertPhase::Pending, f64::NAN),
-            alert(AlertPhase::Firing { fired_ms: 0 }, -0.0),
-            alert(AlertPhase::Resolved { fired_ms: 3, resolved_ms: 4 }, 1.5),
+            alert(AlertPhase::Firing { fired_at: at(0) }, -0.0),
+            alert(AlertPhase::Resolved { fired_at: at(3), resolved_at: at(4) }, 1.5),
         ],
         error: Some("error".into()),
         late_edges: vec!["edge".into()],
         seconds: 0.25,
-        first_evaluated_ms: None,
+        first_evaluated_at: None,
     };
     let state = GroupState {
-        evaluated_ms: Some(0),
+        evaluated_at: Some(at(0)),
         seconds: 0.5,
-        gaps: vec![Gap { from_ms: 5, to_ms: 6, reason: "reason".into() }],
+        gaps: vec![Gap { from: at(5), to: at(6), reason: "reason".into() }],
         rules: [(7, rule), (u64::MAX, RuleState::default())].into(),
-        lacks_shards_since_ms: Some(8),
+        lacks_shards_since: Some(at(8)),
     };
     check(
         state,
@@ -67,7 +75,7 @@ fn state_of_a_rule_group_keeps_its_bytes() {
             2808"#]],
     );
     check(GroupState::default(), expect![""]);
-    let rule = RuleState { first_evaluated_ms: Some(9), ..RuleState::default() };
+    let rule = RuleState { first_evaluated_at: Some(at(9)), ..RuleState::default() };
     let state = GroupState { rules: [(7, rule)].into(), ..GroupState::default() };
     check(state, expect!["220d09070000000000000012022809"]);
 }
@@ -76,17 +84,17 @@ fn state_of_a_rule_group_keeps_its_bytes() {
 fn backfill_keeps_its_bytes() {
     let backfill = Backfill {
         filter: RuleFilter { file: "f".into(), group: "g".into(), rule: "r".into() },
-        from_ms: 1,
-        to_ms: 2,
-        ordered_ms: 3,
+        from: at(1),
+        to: at(2),
+        ordered_at: at(3),
         permille: 4,
         is_finished: true,
         errors: vec!["error".into()],
         done: [5, 6].into(),
-        position: Some((7, 8)),
+        position: Some((7, at(8))),
         outages: Outages::new(),
     };
-    let outages = Outages::from([(tributary_proto::EdgeId([1; 16]), 2)]);
+    let outages = Outages::from([(tributary_proto::EdgeId([1; 16]), at(2))]);
     check(
         Backfill { outages, ..Backfill::default() },
         expect![[r#"
@@ -103,11 +111,16 @@ fn backfill_keeps_its_bytes() {
 
 #[test]
 fn position_of_a_target_keeps_its_bytes() {
-    let position = |chunk| TargetPosition { sent_ms: 1, chunk, settled_ms: 2, abandoned_ms: 3 };
+    let position = |chunk| TargetPosition {
+        sent_until: at(1),
+        chunk,
+        settled_until: at(2),
+        abandoned_until: at(3),
+    };
     check(position(None), expect!["080118022003"]);
-    check(position(Some((4, None))), expect!["08011202080418022003"]);
+    check(position(Some((at(4), None))), expect!["08011202080418022003"]);
     check(
-        position(Some((4, Some(Labels::from_pairs([("a", "1")]))))),
+        position(Some((at(4), Some(Labels::from_pairs([("a", "1")]))))),
         expect!["0801120c080412080a060a016112013118022003"],
     );
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tributary_incidents::{Progress, Record};
 use tributary_model::{Labels, Tenant};
 use tributary_query::span_series::{Episode, EpisodeSources};
+use tributary_time::{Millis, Timestamp};
 
 use super::Rules;
 use super::document::{Kind, unpack};
@@ -55,8 +56,8 @@ impl Rules {
                 episodes.push(Episode {
                     labels,
                     value: 1.0,
-                    start_ms: incident.since,
-                    end_ms: incident.until,
+                    start: incident.since,
+                    end: incident.until,
                 });
             }
         }
@@ -66,11 +67,11 @@ impl Rules {
     /// The series of the metric with the default latency thresholds. The present thresholds apply
     /// to all times, as the present rules do in a backfill.
     fn threshold_episodes(&self, tenant: &Tenant) -> Vec<Episode> {
-        let episode = |(service, within_ms): (String, i64)| Episode {
+        let episode = |(service, within): (String, Millis)| Episode {
             labels: Labels::from_pairs([(&self.options.naming.service, service)]),
-            value: within_ms as f64 / 1000.0,
-            start_ms: 0,
-            end_ms: None,
+            value: within.as_secs_f64(),
+            start: Timestamp::EPOCH,
+            end: None,
         };
         self.thresholds(tenant).into_iter().map(episode).collect()
     }

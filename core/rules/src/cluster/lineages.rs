@@ -7,6 +7,7 @@ use tributary_model::{Feed, FeedKind, METRIC_NAME, Tenant};
 use tributary_query::span_series::{FedSeries, Views};
 use tributary_query::{Lineage, Source};
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::Millis;
 
 use super::incidents::INCIDENTS;
 use super::scheduled_group::ScheduledGroup;
@@ -25,7 +26,7 @@ struct RuleLineage {
     /// The lineage of the series that the rule writes, or of its alerts.
     lineage: Lineage,
     /// How much later than the data the results of rules that it reads can be, if it reads any.
-    input_delay_ms: Option<i64>,
+    input_delay: Option<Millis>,
 }
 
 impl Lineages {
@@ -79,7 +80,7 @@ impl Lineages {
             let series = FedSeries::select(feed, &self.tenant, &source.matchers, &naming);
             // Otherwise an edge of release 0.1.0 would hold every alert on samples of every tenant.
             let is_known =
-                |series: &FedSeries| series.kind == FeedKind::Spans || feed.max_lag_ms.is_some();
+                |series: &FedSeries| series.kind == FeedKind::Spans || feed.max_lag.is_some();
             fed.extend(series.into_iter().filter(is_known).map(|series| (source.clone(), series)));
         }
         fed
@@ -87,8 +88,8 @@ impl Lineages {
 
     /// How much later than the data the results that a rule reads can be. `None` if it reads no
     /// results of rules.
-    pub(crate) fn input_delay_ms(&self, id: u64) -> Option<i64> {
-        self.rules.get(&id)?.input_delay_ms
+    pub(crate) fn input_delay(&self, id: u64) -> Option<Millis> {
+        self.rules.get(&id)?.input_delay
     }
 
     fn writers_of<'a>(
@@ -102,19 +103,20 @@ impl Lineages {
     }
 
     fn analyse(&self, scheduled: &ScheduledGroup, rule: &Rule) -> RuleLineage {
-        let mut input_delay_ms = None;
+        let mut input_delay = None;
         let lineage = Lineage::from_query(&rule.query, &mut |selector| {
             let delays = self.writers_of(selector).map(|(writer, input)| {
-                let own_ms = if writer.key == scheduled.key { 0 } else { writer.group.interval_ms };
-                own_ms + self.input_delay_ms(writer.id_of(input)).unwrap_or(0)
+                let own =
+                    if writer.key == scheduled.key { Millis::ZERO } else { writer.group.interval };
+                own + self.input_delay(writer.id_of(input)).unwrap_or(Millis::ZERO)
             });
-            input_delay_ms = input_delay_ms.max(delays.max());
+            input_delay = input_delay.max(delays.max());
             self.for_selector(selector)
         });
         // Such a rule fails whenever it is evaluated.
         let lineage = lineage.unwrap_or_default();
         let own_labels = rule.labels.keys().map(String::as_str).chain([ALERT_NAME, ALERT_STATE]);
-        RuleLineage { lineage: lineage.without_labels(own_labels), input_delay_ms }
+        RuleLineage { lineage: lineage.without_labels(own_labels), input_delay }
     }
 }
 

@@ -101,8 +101,8 @@ fn group_to_json(group: &RuleGroup) -> Value {
     let rules = group.rules.iter().filter(|rule| group.on_edges || rule.alerting.is_none());
     json!({
         "name": group.name,
-        "interval": format!("{}ms", group.interval_ms),
-        "query_offset": format!("{}ms", group.query_offset_ms),
+        "interval": format!("{}ms", group.interval.as_ms()),
+        "query_offset": format!("{}ms", group.query_offset.as_ms()),
         "limit": group.limit,
         "rules": rules.map(rule_to_json).collect::<Vec<_>>(),
     })
@@ -116,8 +116,8 @@ fn rule_to_json(Rule { name, query, labels, alerting, .. }: &Rule) -> Value {
     json!({
         "alert": name,
         "expr": query,
-        "for": format!("{}ms", alerting.pending_ms),
-        "keep_firing_for": format!("{}ms", alerting.keep_firing_ms),
+        "for": format!("{}ms", alerting.pending.as_ms()),
+        "keep_firing_for": format!("{}ms", alerting.keep_firing.as_ms()),
         "labels": labels,
         "annotations": annotations.collect::<BTreeMap<_, _>>(),
     })

@@ -29,6 +29,7 @@ use tributary_query::report::SlowQueries;
 use tributary_query::span_series::{RecordedFrom, UnhealedOutages, Views};
 use tributary_raft::{ChangeError, Cluster};
 use tributary_runtime::{Clock, off_runtime};
+use tributary_time::Timestamp;
 
 use self::alertmanager_target::AlertmanagerTarget;
 use self::backfill::{Backfill, OUTAGES, Outages, RuleFilter};
@@ -407,7 +408,7 @@ impl Rules {
         let own = [Kind::Backfill, Kind::Healing].map(|kind| kind.for_tenant(&book.states, tenant));
         let mut own: Vec<Backfill> =
             own.into_iter().flatten().filter_map(|backfill| unpack(backfill).ok()).collect();
-        own.sort_by_key(|backfill| backfill.ordered_ms);
+        own.sort_by_key(|backfill| backfill.ordered_at);
         own
     }
 
@@ -435,12 +436,12 @@ impl Rules {
         &self,
         tenant: &Tenant,
         filter: RuleFilter,
-        from_ms: i64,
-        to_ms: i64,
+        from: Timestamp,
+        to: Timestamp,
     ) -> Result<Backfill, RulesError> {
         self.cluster.change(MetadataCommand::Barrier).await?;
         let catalogue = self.catalogue();
-        let ordered_ms = self.clock.now_ms();
+        let ordered_at = self.clock.now();
         if !catalogue
             .groups_of(tenant)
             .iter()
@@ -450,17 +451,18 @@ impl Rules {
                 "no recording rule has these names: see 'tributary ctl rule list'".into(),
             ));
         }
-        let to_ms = to_ms.min(ordered_ms);
-        if !(0..to_ms).contains(&from_ms) {
+        let to = to.min(ordered_at);
+        if !(Timestamp::EPOCH..to).contains(&from) {
             return Err(RulesError::Invalid(
                 "a backfill has to begin before its end, and in the past".into(),
             ));
         }
-        let [from, to] = [from_ms, to_ms].map(tributary_model::rfc3339::format);
+        let [from_text, to_text] = [from, to].map(tributary_model::rfc3339::format);
         let RuleFilter { file, group, rule } = &filter;
-        let details = format!("from {from} to {to}: file {file:?}, group {group:?}, rule {rule:?}");
+        let details =
+            format!("from {from_text} to {to_text}: file {file:?}, group {group:?}, rule {rule:?}");
         let event = AuditEvent::new("rules.backfill", details).with_tenant(tenant);
-        let backfill = Backfill { filter, from_ms, to_ms, ordered_ms, ..Backfill::default() };
+        let backfill = Backfill { filter, from, to, ordered_at, ..Backfill::default() };
         let states = [(backfill.key(tenant), Some(pack(&backfill)))].into();
         let order = RuleChange::PutStates { evaluator: None, states };
         self.cluster.audited(event, self.cluster.change_rule_states(&order)).await??;

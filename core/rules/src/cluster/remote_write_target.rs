@@ -9,6 +9,7 @@ use tributary_model::{Labels, Tenant};
 use tributary_prometheus::Version;
 use tributary_runtime::Outcome;
 use tributary_store::Matcher;
+use tributary_time::Timestamp;
 
 /// A server that gets some of a tenant's series.
 #[derive(Clone)]
@@ -32,15 +33,15 @@ pub struct RemoteWriteTarget {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TargetPosition {
     /// The time up to which all samples were sent.
-    pub(crate) sent_ms: i64,
+    pub(crate) sent_until: Timestamp,
     /// The end of the chunk that is being sent, with the last of its series that the target has.
     /// The series are sent in the order of their labels. `None` between two chunks.
-    pub(crate) chunk: Option<(i64, Option<Labels>)>,
+    pub(crate) chunk: Option<(Timestamp, Option<Labels>)>,
     /// The time up to which samples were also sent for the second time, if the target has `resend`.
-    pub(crate) settled_ms: i64,
+    pub(crate) settled_until: Timestamp,
     /// The end of a chunk that was given up after it had begun, so that the target may have any of
     /// the samples before it.
-    pub(crate) abandoned_ms: i64,
+    pub(crate) abandoned_until: Timestamp,
 }
 
 #[async_trait]

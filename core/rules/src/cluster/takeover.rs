@@ -1,21 +1,23 @@
 //! When the local copy of an edge notifies in place of its cores.
 
+use tributary_time::Timestamp;
+
 /// The latest period in which an edge was cut off. The edge notifies all alerts that fire at some
 /// time in it, each until it is resolved. Otherwise an Alertmanager would resolve it by itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Takeover {
-    pub from_ms: i64,
-    /// When the edge reached its cores again, or `i64::MAX` while it is cut off.
-    pub until_ms: i64,
+    pub from: Timestamp,
+    /// When the edge reached its cores again, or [`Timestamp::MAX`] while it is cut off.
+    pub until: Timestamp,
 }
 
 impl Takeover {
     pub fn goes_on(self) -> bool {
-        self.until_ms == i64::MAX
+        self.until == Timestamp::MAX
     }
 
-    /// Whether the edge notifies an alert that fires from `starts_ms` to `ends_ms`.
-    pub(crate) fn includes(self, starts_ms: i64, ends_ms: i64) -> bool {
-        starts_ms <= self.until_ms && ends_ms >= self.from_ms
+    /// Whether the edge notifies an alert that fires from `starts_at` to `ends_at`.
+    pub(crate) fn includes(self, starts_at: Timestamp, ends_at: Timestamp) -> bool {
+        starts_at <= self.until && ends_at >= self.from
     }
 }

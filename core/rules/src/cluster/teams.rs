@@ -9,6 +9,7 @@ use tributary_model::{Limit, Tenant};
 use tributary_proto::link::Levels;
 use tributary_raft::ChangeError;
 use tributary_runtime::off_runtime;
+use tributary_time::Millis;
 
 use super::catalogue::BUILT_IN;
 use super::document::{Kind, unpack};
@@ -18,7 +19,7 @@ use crate::definition::{RuleGroup, RulerGroup, parse_file};
 use crate::slo::{self, Objectives};
 
 /// The shortest interval that a team may give a rule group. Each evaluation is a Raft entry.
-const LEAST_INTERVAL_MS: i64 = 10_000;
+const LEAST_INTERVAL: Millis = Millis::from_secs(10);
 /// The number of attempts to change one rule group while other cores keep changing its file.
 const ATTEMPTS: usize = 10;
 
@@ -177,7 +178,7 @@ impl Rules {
                 continue;
             };
             let groups = off_runtime(|| self.groups_in(name, text));
-            if let Some(group) = groups.iter().find(|group| group.interval_ms < LEAST_INTERVAL_MS) {
+            if let Some(group) = groups.iter().find(|group| group.interval < LEAST_INTERVAL) {
                 return Err(RulesError::Invalid(format!(
                     "{name}: the group {:?} has an interval below 10s, which only an operator may apply",
                     group.name

@@ -6,6 +6,7 @@ use serde_saphyr::Spanned;
 use thiserror::Error;
 use tributary_model::METRIC_NAME;
 use tributary_query::selectors;
+use tributary_time::Millis;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::yaml::{
@@ -16,9 +17,9 @@ use crate::duration::parse_duration;
 use crate::template::Template;
 
 /// The interval of a rule group that names none.
-const USUAL_INTERVAL_MS: i64 = 60_000;
+const USUAL_INTERVAL: Millis = Millis::MINUTE;
 /// The shortest interval of a rule group. Each evaluation is an entry in the cluster's Raft log.
-const LEAST_INTERVAL_MS: i64 = 1_000;
+const LEAST_INTERVAL: Millis = Millis::SECOND;
 
 #[derive(Debug, Error)]
 #[error("{}", mistakes.iter().map(|mistake| format!("{file}: {mistake}")).collect::<Vec<_>>().join("\n"))]
@@ -97,11 +98,11 @@ impl Checker {
             self.report(line, "another group of this file has the same name");
         }
         self.unknown(&fields.unknown, GroupFields::FIELDS);
-        let interval_ms = match self.duration("interval", &fields.interval) {
-            0 => USUAL_INTERVAL_MS,
+        let interval = match self.duration("interval", &fields.interval) {
+            Millis::ZERO => USUAL_INTERVAL,
             given => given,
         };
-        if interval_ms < LEAST_INTERVAL_MS {
+        if interval < LEAST_INTERVAL {
             self.report(line, "interval must be 1s or longer");
         }
         let limit = fields.limit.and_then(|limit| {
@@ -111,7 +112,7 @@ impl Checker {
                 limit.value.parse::<i64>().map_err(|_| "give a whole number"),
             )
         });
-        let query_offset_ms = self.duration("query_offset", &fields.query_offset);
+        let query_offset = self.duration("query_offset", &fields.query_offset);
         let on_edges = fields.on_edges.and_then(|text| {
             self.check(&text, "on_edges", text.value.parse().map_err(|_| "give true or false"))
         });
@@ -129,7 +130,7 @@ impl Checker {
             rules.push(rule);
         }
         let limit = limit.and_then(|limit| limit.try_into().ok()).unwrap_or(0);
-        RuleGroup { name, interval_ms, query_offset_ms, limit, on_edges, rules, is_silent: false }
+        RuleGroup { name, interval, query_offset, limit, on_edges, rules, is_silent: false }
     }
 
     fn rule(&mut self, rule: Spanned<RuleFields>, mut labels: TextMap) -> Rule {
@@ -163,14 +164,16 @@ impl Checker {
             self.report(self::line(value), &format!("{name:?} cannot be the name of a label"));
         }
         let annotations = fields.annotations.unwrap_or_default();
-        let pending_ms = self.duration("for", &fields.pending);
-        let keep_firing_ms = self.duration("keep_firing_for", &fields.keep_firing);
-        if alert.is_none() && (pending_ms > 0 || keep_firing_ms > 0 || !annotations.is_empty()) {
+        let pending = self.duration("for", &fields.pending);
+        let keep_firing = self.duration("keep_firing_for", &fields.keep_firing);
+        if alert.is_none()
+            && (pending > Millis::ZERO || keep_firing > Millis::ZERO || !annotations.is_empty())
+        {
             self.report(line, "only alerts have for, keep_firing_for and annotations");
         }
         let alerting = alert.map(|_| Alerting {
-            pending_ms,
-            keep_firing_ms,
+            pending,
+            keep_firing,
             labels: self.templates("label", &labels),
             annotations: self.templates("annotation", &annotations),
         });
@@ -198,10 +201,10 @@ impl Checker {
         texts.iter().filter_map(parse).collect()
     }
 
-    fn duration(&mut self, field: &str, text: &Option<Text>) -> i64 {
+    fn duration(&mut self, field: &str, text: &Option<Text>) -> Millis {
         text.as_ref()
             .and_then(|text| self.check(text, field, parse_duration(&text.value)))
-            .unwrap_or(0)
+            .unwrap_or(Millis::ZERO)
     }
 
     fn unknown(&mut self, unknown: &[Text], known: &[&str]) {

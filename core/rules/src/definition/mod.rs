@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use tributary_model::{Labels, METRIC_NAME};
 use tributary_query::ParsedQuery;
 use tributary_store::Matcher;
+use tributary_time::{Millis, Timestamp};
 
 pub(crate) use self::file::is_plain_file;
 pub use self::file::{InvalidFile, parse_file};
@@ -26,9 +27,9 @@ pub(crate) const ALERT_STATE: &str = "alertstate";
 /// Rules that are evaluated in order, at each multiple of an interval.
 pub struct RuleGroup {
     pub name: String,
-    pub interval_ms: i64,
+    pub interval: Millis,
     /// How long after each timestamp the rule group is evaluated for it.
-    pub query_offset_ms: i64,
+    pub query_offset: Millis,
     /// The number of series or alerts above which a rule fails. Zero means no limit.
     pub limit: usize,
     /// Whether the edges that keep a local copy evaluate the rule group too.
@@ -55,16 +56,16 @@ pub struct Rule {
 
 pub struct Alerting {
     /// How long an alert stays pending before it fires: the rule's field `for`.
-    pub pending_ms: i64,
-    pub keep_firing_ms: i64,
+    pub pending: Millis,
+    pub keep_firing: Millis,
     pub annotations: Vec<(String, Template)>,
     pub(crate) labels: Vec<(String, Template)>,
 }
 
 impl RuleGroup {
-    /// The latest timestamp of the rule group, a multiple of its interval, at or before `time_ms`.
-    pub(crate) fn timestamp_at(&self, time_ms: i64) -> i64 {
-        time_ms - time_ms.rem_euclid(self.interval_ms)
+    /// The latest timestamp of the rule group, a multiple of its interval, at or before `time`.
+    pub(crate) fn timestamp_at(&self, time: Timestamp) -> Timestamp {
+        time.floor(self.interval)
     }
 
     pub(crate) fn has_recording_rules(&self) -> bool {

@@ -9,12 +9,13 @@
 use std::collections::BTreeMap;
 
 use tributary_model::{Labels, METRIC_NAME};
+use tributary_time::{Millis, Timestamp};
 
 use crate::definition::{ALERT_STATE, ALERTS, ALERTS_FOR_STATE, Alerting};
 use crate::template::scientific;
 
 /// How long a resolved alert is still sent, in case an Alertmanager was unreachable.
-const RESOLVED_KEPT_MS: i64 = 15 * 60_000;
+const RESOLVED_KEPT: Millis = Millis::from_mins(15);
 /// The annotation that names the edges whose data was missing.
 pub(super) const LATE_EDGES: &str = "late_edges";
 
@@ -26,23 +27,28 @@ pub struct Alert {
     pub(crate) value_bits: u64,
     pub phase: AlertPhase,
     /// When the alert became pending.
-    pub active_ms: i64,
+    pub active_at: Timestamp,
     /// The time since which the alert fires only because of `keep_firing_for`.
-    pub keep_firing_since_ms: Option<i64>,
+    pub keep_firing_since: Option<Timestamp>,
     /// When this evaluator last sent the alert. `None` if it has not been sent since its last
     /// change.
-    pub(crate) sent_ms: Option<i64>,
+    pub(crate) sent_at: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AlertPhase {
     Pending,
-    Firing { fired_ms: i64 },
-    Resolved { fired_ms: i64, resolved_ms: i64 },
+    Firing { fired_at: Timestamp },
+    Resolved { fired_at: Timestamp, resolved_at: Timestamp },
 }
 
 impl Alert {
-    pub(super) fn new(labels: Labels, annotations: Labels, value: f64, active_ms: i64) -> Self {
+    pub(super) fn new(
+        labels: Labels,
+        annotations: Labels,
+        value: f64,
+        active_at: Timestamp,
+    ) -> Self {
         let value_bits = value.to_bits();
         let phase = AlertPhase::Pending;
         Alert {
@@ -50,22 +56,23 @@ impl Alert {
             annotations,
             value_bits,
             phase,
-            active_ms,
-            keep_firing_since_ms: None,
-            sent_ms: None,
+            active_at,
+            keep_firing_since: None,
+            sent_at: None,
         }
     }
 
-    /// Returns the alert that had this sample of `ALERTS_FOR_STATE` at `now_ms`.
+    /// Returns the alert that had this sample of `ALERTS_FOR_STATE` at `now`.
     pub(crate) fn from_sample(
         mut labels: Labels,
         value: f64,
         rule: &Alerting,
-        now_ms: i64,
+        now: Timestamp,
     ) -> Self {
         labels.remove(METRIC_NAME);
-        let mut alert = Alert::new(labels, Labels::default(), f64::NAN, (value * 1000.0) as i64);
-        alert.advance_with_result(rule, now_ms);
+        let active_at = Timestamp::from_ms((value * 1000.0) as i64);
+        let mut alert = Alert::new(labels, Labels::default(), f64::NAN, active_at);
+        alert.advance_with_result(rule, now);
         alert
     }
 
@@ -95,54 +102,53 @@ impl Alert {
         alerts.set(METRIC_NAME, ALERTS);
         alerts.set(ALERT_STATE, state);
         for_state.set(METRIC_NAME, ALERTS_FOR_STATE);
-        vec![(alerts, 1.0), (for_state, self.active_ms.div_euclid(1000) as f64)]
+        vec![(alerts, 1.0), (for_state, self.active_at.as_ms().div_euclid(1000) as f64)]
     }
 
-    /// Moves the times after `now_ms` back to it. An Alertmanager refuses an alert that ends before
+    /// Moves the times after `now` back to it. An Alertmanager refuses an alert that ends before
     /// it starts.
-    pub(super) fn rewind(&mut self, now_ms: i64) {
-        let rewind = |time_ms: i64| time_ms.min(now_ms);
-        self.active_ms = rewind(self.active_ms);
-        self.keep_firing_since_ms = self.keep_firing_since_ms.map(rewind);
-        self.sent_ms = None;
+    pub(super) fn rewind(&mut self, now: Timestamp) {
+        let rewind = |time: Timestamp| time.min(now);
+        self.active_at = rewind(self.active_at);
+        self.keep_firing_since = self.keep_firing_since.map(rewind);
+        self.sent_at = None;
         self.phase = match self.phase {
             AlertPhase::Pending => AlertPhase::Pending,
-            AlertPhase::Firing { fired_ms } => AlertPhase::Firing { fired_ms: rewind(fired_ms) },
-            AlertPhase::Resolved { fired_ms, resolved_ms } => AlertPhase::Resolved {
-                fired_ms: rewind(fired_ms),
-                resolved_ms: rewind(resolved_ms),
+            AlertPhase::Firing { fired_at } => AlertPhase::Firing { fired_at: rewind(fired_at) },
+            AlertPhase::Resolved { fired_at, resolved_at } => AlertPhase::Resolved {
+                fired_at: rewind(fired_at),
+                resolved_at: rewind(resolved_at),
             },
         };
     }
 
     /// Advances an alert that the rule no longer finds. If `is_held`, it keeps its phase. Returns
     /// whether the alert still exists.
-    fn advance_without_result(&mut self, rule: &Alerting, now_ms: i64, is_held: bool) -> bool {
+    fn advance_without_result(&mut self, rule: &Alerting, now: Timestamp, is_held: bool) -> bool {
         match self.phase {
-            AlertPhase::Resolved { resolved_ms, .. } => {
-                return now_ms - resolved_ms <= RESOLVED_KEPT_MS;
+            AlertPhase::Resolved { resolved_at, .. } => {
+                return now - resolved_at <= RESOLVED_KEPT;
             }
             _ if is_held => {}
             AlertPhase::Pending => return false,
-            AlertPhase::Firing { fired_ms } => {
-                if now_ms - *self.keep_firing_since_ms.get_or_insert(now_ms) >= rule.keep_firing_ms
-                {
-                    self.phase = AlertPhase::Resolved { fired_ms, resolved_ms: now_ms };
-                    self.sent_ms = None;
+            AlertPhase::Firing { fired_at } => {
+                if now - *self.keep_firing_since.get_or_insert(now) >= rule.keep_firing {
+                    self.phase = AlertPhase::Resolved { fired_at, resolved_at: now };
+                    self.sent_at = None;
                 }
             }
         }
         true
     }
 
-    fn advance_with_result(&mut self, rule: &Alerting, now_ms: i64) {
-        self.keep_firing_since_ms = None;
+    fn advance_with_result(&mut self, rule: &Alerting, now: Timestamp) {
+        self.keep_firing_since = None;
         // A firing alert becomes pending again if its rule gets a longer `for`.
-        if now_ms - self.active_ms < rule.pending_ms {
+        if now - self.active_at < rule.pending {
             self.phase = AlertPhase::Pending;
-            self.sent_ms = None;
+            self.sent_at = None;
         } else if self.phase == AlertPhase::Pending {
-            self.phase = AlertPhase::Firing { fired_ms: now_ms };
+            self.phase = AlertPhase::Firing { fired_at: now };
         }
     }
 }
@@ -154,23 +160,23 @@ pub(super) fn advance(
     alerts: &mut Vec<Alert>,
     mut found: BTreeMap<Labels, Alert>,
     rule: &Alerting,
-    now_ms: i64,
+    now: Timestamp,
     is_held: impl Fn(&Alert) -> bool,
 ) {
     alerts.retain_mut(|alert| {
         let result = if alert.state().is_some() { found.remove(&alert.labels) } else { None };
         let Some(result) = result else {
-            return alert.advance_without_result(rule, now_ms, is_held(alert));
+            return alert.advance_without_result(rule, now, is_held(alert));
         };
         let late_edges = alert.annotations.remove(LATE_EDGES).unwrap_or_default();
         alert.annotations = result.annotations;
         alert.value_bits = result.value_bits;
         alert.annotations.set(LATE_EDGES, late_edges);
-        alert.advance_with_result(rule, now_ms);
+        alert.advance_with_result(rule, now);
         true
     });
     for mut alert in found.into_values() {
-        alert.advance_with_result(rule, now_ms);
+        alert.advance_with_result(rule, now);
         alerts.push(alert);
     }
     // A resolved alert ends when the next one with its labels begins. While that is pending, it
@@ -179,7 +185,7 @@ pub(super) fn advance(
     let firing: BTreeMap<_, _> =
         active.map(|alert| (alert.labels.clone(), alert.is_firing())).collect();
     alerts.retain(|alert| {
-        let is_unsent = |is_firing: &bool| !is_firing && alert.sent_ms.is_none();
+        let is_unsent = |is_firing: &bool| !is_firing && alert.sent_at.is_none();
         alert.state().is_some() || firing.get(&alert.labels).is_none_or(is_unsent)
     });
     alerts.sort_by(|a, b| a.labels.cmp(&b.labels));
@@ -189,12 +195,12 @@ pub(super) fn advance(
 /// annotation changes are sent again.
 pub(super) fn name_late_edges(alerts: &mut [Alert], edges_of: impl Fn(&Labels) -> Vec<String>) {
     for alert in
-        alerts.iter_mut().filter(|alert| alert.state().is_some() || alert.sent_ms.is_none())
+        alerts.iter_mut().filter(|alert| alert.state().is_some() || alert.sent_at.is_none())
     {
         let names = edges_of(&alert.labels).join(", ");
         if alert.annotations.get(LATE_EDGES).unwrap_or_default() != names {
             alert.annotations.set(LATE_EDGES, names);
-            alert.sent_ms = None;
+            alert.sent_at = None;
         }
     }
 }
@@ -209,9 +215,10 @@ mod tests {
         let groups = crate::parse_file("f", text).unwrap();
         let rule = groups[0].rules[0].alerting.as_ref().unwrap();
         let step = |alerts: &mut Vec<Alert>, now_ms, is_found: bool| {
-            let alert = Alert::new(Labels::default(), Labels::default(), 1.0, now_ms);
+            let now = Timestamp::from_ms(now_ms);
+            let alert = Alert::new(Labels::default(), Labels::default(), 1.0, now);
             let found = is_found.then_some((Labels::default(), alert)).into_iter().collect();
-            advance(alerts, found, rule, now_ms, |_| false);
+            advance(alerts, found, rule, now, |_| false);
             alerts.iter().map(Alert::state).collect::<Vec<_>>()
         };
         let mut alerts = Vec::new();
@@ -219,7 +226,7 @@ mod tests {
         step(&mut alerts, 60_000, true);
         assert_eq!(step(&mut alerts, 70_000, false), [None]);
         assert_eq!(step(&mut alerts, 80_000, true), [None, Some("pending")]);
-        alerts[0].sent_ms = Some(80_000);
+        alerts[0].sent_at = Some(Timestamp::from_ms(80_000));
         assert_eq!(step(&mut alerts, 90_000, true), [Some("pending")]);
     }
 }

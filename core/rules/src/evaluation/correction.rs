@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tributary_model::rfc3339;
+use tributary_time::{Millis, Timestamp};
 
 use super::alert::{Alert, AlertPhase, LATE_EDGES};
 use super::state::RuleState;
@@ -13,7 +14,7 @@ use crate::duration::format_duration;
 const PAST: &str = "past";
 /// The time for which a past alert fires, which is twice the default `group_interval`. An
 /// Alertmanager drops an alert that has ended before it was sent to a receiver.
-const PAST_FIRES_FOR_MS: i64 = 10 * 60_000;
+const PAST_FIRES_FOR: Millis = Millis::from_mins(10);
 /// The most past alerts that a rule has at a time.
 const MAX_PAST_ALERTS: usize = 1000;
 
@@ -29,20 +30,20 @@ pub(crate) struct Correction {
 #[derive(Debug)]
 pub(crate) struct PresentAlerts {
     /// The time of the last evaluation, including the rule group's query offset.
-    pub(crate) time_ms: i64,
+    pub(crate) time: Timestamp,
     /// The pending and firing alerts, each with whether it has fired at its time.
     pub(crate) active: Vec<(Alert, bool)>,
 }
 
 impl Correction {
-    /// Applies the correction to the alerts of a rule. Failures that were over by `since_ms` get no
+    /// Applies the correction to the alerts of a rule. Failures that were over by `since` get no
     /// past alert.
-    pub(crate) fn apply(self, state: &mut RuleState, since_ms: i64, now_ms: i64) {
+    pub(crate) fn apply(self, state: &mut RuleState, since: Timestamp, now: Timestamp) {
         if let Some(present) = self.present {
-            present.apply(&mut state.alerts, now_ms);
+            present.apply(&mut state.alerts, now);
         }
         let known = state.alerts.iter().filter(|alert| alert.labels.get(PAST).is_some()).count();
-        let past = self.past.into_iter().filter_map(|alert| as_past(alert, since_ms, now_ms));
+        let past = self.past.into_iter().filter_map(|alert| as_past(alert, since, now));
         state.alerts.extend(past.take(MAX_PAST_ALERTS.saturating_sub(known)));
         state.alerts.sort_by(|a, b| a.labels.cmp(&b.labels));
         // A new evaluator may repeat a correction.
@@ -51,23 +52,23 @@ impl Correction {
 }
 
 impl PresentAlerts {
-    fn apply(self, alerts: &mut Vec<Alert>, now_ms: i64) {
+    fn apply(self, alerts: &mut Vec<Alert>, now: Timestamp) {
         let mut correct: BTreeMap<_, _> =
             self.active.into_iter().map(|active| (active.0.labels.clone(), active)).collect();
         for alert in alerts.iter_mut().filter(|alert| alert.state().is_some()) {
             match (correct.remove(&alert.labels), alert.phase) {
                 (Some((correct, _)), phase) => {
-                    alert.active_ms = alert.active_ms.min(correct.active_ms);
+                    alert.active_at = alert.active_at.min(correct.active_at);
                     if phase == AlertPhase::Pending {
                         alert.phase = correct.phase;
                     }
                 }
                 // The alert is held for an edge that is still late, but has sent its end.
-                (None, AlertPhase::Firing { fired_ms })
-                    if fired_ms <= self.time_ms && alert.annotations.get(LATE_EDGES).is_some() =>
+                (None, AlertPhase::Firing { fired_at })
+                    if fired_at <= self.time && alert.annotations.get(LATE_EDGES).is_some() =>
                 {
-                    alert.phase = AlertPhase::Resolved { fired_ms, resolved_ms: now_ms };
-                    alert.sent_ms = None;
+                    alert.phase = AlertPhase::Resolved { fired_at, resolved_at: now };
+                    alert.sent_at = None;
                 }
                 (None, _) => {}
             }
@@ -77,13 +78,13 @@ impl PresentAlerts {
     }
 }
 
-fn as_past(mut alert: Alert, since_ms: i64, now_ms: i64) -> Option<Alert> {
-    let AlertPhase::Resolved { fired_ms, resolved_ms } = alert.phase else { return None };
-    if resolved_ms <= since_ms {
+fn as_past(mut alert: Alert, since: Timestamp, now: Timestamp) -> Option<Alert> {
+    let AlertPhase::Resolved { fired_at, resolved_at } = alert.phase else { return None };
+    if resolved_at <= since {
         return None;
     }
-    let [from, until] = [fired_ms, resolved_ms].map(rfc3339::format);
-    let lasted = format_duration(resolved_ms - fired_ms);
+    let [from, until] = [fired_at, resolved_at].map(rfc3339::format);
+    let lasted = format_duration(resolved_at - fired_at);
     let explanation = format!(
         "This is over. It lasted for {lasted}, from {from} to {until}, and its data has arrived late."
     );
@@ -93,6 +94,6 @@ fn as_past(mut alert: Alert, since_ms: i64, now_ms: i64) -> Option<Alert> {
     if let Some(summary) = alert.annotations.remove("summary") {
         alert.annotations.set("summary", format!("[Ended at {until}] {summary}"));
     }
-    alert.phase = AlertPhase::Resolved { fired_ms, resolved_ms: now_ms + PAST_FIRES_FOR_MS };
+    alert.phase = AlertPhase::Resolved { fired_at, resolved_at: now + PAST_FIRES_FOR };
     Some(alert)
 }

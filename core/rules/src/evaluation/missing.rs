@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use tributary_model::Labels;
 use tributary_query::Source;
 use tributary_query::span_series::FedSeries;
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 
 use super::alert::Alert;
 
 /// For how long after its watermark a late edge keeps alerts from firing and from being resolved.
-const EDGE_HOLD_MS: i64 = DAY_MS;
+const EDGE_HOLD: Millis = Millis::DAY;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MissingData {
@@ -24,9 +24,9 @@ pub(crate) struct MissingData {
 pub(crate) struct LateEdge {
     pub(crate) name: String,
     /// The first time for which data is missing.
-    pub(crate) watermark_ms: i64,
+    pub(crate) watermark: Timestamp,
     /// How long after its watermark the edge's last data may have reached the rule.
-    pub(crate) reach_ms: i64,
+    pub(crate) reach: Millis,
     /// The sources of the rule, each with the series of this edge that it may read.
     pub(crate) fed: Vec<(Source, FedSeries)>,
 }
@@ -34,32 +34,32 @@ pub(crate) struct LateEdge {
 impl MissingData {
     /// The names of the edges whose data is missing at a timestamp. With `alert`, only the edges
     /// that feed an alert with these labels are named.
-    pub(super) fn edge_names(&self, time_ms: i64, alert: Option<&Labels>) -> Vec<String> {
+    pub(super) fn edge_names(&self, time: Timestamp, alert: Option<&Labels>) -> Vec<String> {
         let feeds =
             |edge: &&LateEdge| alert.is_none_or(|alert| edge.sources(alert).next().is_some());
-        let edges = self.edges.iter().filter(|edge| edge.watermark_ms <= time_ms).filter(feeds);
+        let edges = self.edges.iter().filter(|edge| edge.watermark <= time).filter(feeds);
         edges.map(|edge| edge.name.clone()).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Whether the rule may find an alert merely because an edge is missing.
-    pub(super) fn may_cause(&self, alert: &Labels, time_ms: i64) -> bool {
-        self.holding(time_ms).any(|edge| edge.sources(alert).any(|source| source.can_mislead))
+    pub(super) fn may_cause(&self, alert: &Labels, time: Timestamp) -> bool {
+        self.holding(time).any(|edge| edge.sources(alert).any(|source| source.can_mislead))
     }
 
     /// Whether an alert that the rule no longer finds stays as it is, because data is missing. An
-    /// alert that began more than `margin_ms` after an edge's last data has not come from that
+    /// alert that began more than `margin` after an edge's last data has not come from that
     /// edge.
-    pub(super) fn holds(&self, alert: &Alert, time_ms: i64, margin_ms: i64) -> bool {
+    pub(super) fn holds(&self, alert: &Alert, time: Timestamp, margin: Millis) -> bool {
         let may_come_from = |edge: &LateEdge| {
-            alert.active_ms < edge.watermark_ms.saturating_add(edge.reach_ms + margin_ms)
+            alert.active_at < edge.watermark.saturating_add(edge.reach + margin)
                 && edge.sources(&alert.labels).next().is_some()
         };
-        self.holds_alerts || (alert.is_firing() && self.holding(time_ms).any(may_come_from))
+        self.holds_alerts || (alert.is_firing() && self.holding(time).any(may_come_from))
     }
 
-    fn holding(&self, time_ms: i64) -> impl Iterator<Item = &LateEdge> {
-        let period = time_ms - EDGE_HOLD_MS..=time_ms;
-        self.edges.iter().filter(move |edge| period.contains(&edge.watermark_ms))
+    fn holding(&self, time: Timestamp) -> impl Iterator<Item = &LateEdge> {
+        let period = time - EDGE_HOLD..=time;
+        self.edges.iter().filter(move |edge| period.contains(&edge.watermark))
     }
 }
 

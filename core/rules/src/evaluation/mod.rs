@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 use tributary_model::{Labels, Limit, METRIC_NAME, SampleValue};
 use tributary_query::Sample;
+use tributary_time::Timestamp;
 
 pub use self::alert::{Alert, AlertPhase};
 pub(crate) use self::correction::{Correction, PresentAlerts};
@@ -48,7 +49,7 @@ pub(crate) struct GroupEvaluation {
 /// All that the evaluation of one timestamp reads.
 pub(crate) struct Inputs<'a> {
     pub(crate) group: &'a RuleGroup,
-    pub(crate) time_ms: i64,
+    pub(crate) time: Timestamp,
     pub(crate) querier: &'a Querier,
     pub(crate) external: &'a External,
     /// The data that each rule lacks, by the rule's id. Rules that are not listed have all their
@@ -64,20 +65,20 @@ impl GroupEvaluation {
     /// Evaluates all rules in order, and adds their samples to `results`, where the next rule finds
     /// them.
     pub(crate) async fn evaluate(&mut self, inputs: &Inputs<'_>, results: &mut Results) {
-        let time_ms = inputs.time_ms;
+        let time = inputs.time;
         let began = Instant::now();
         for rule in &inputs.group.rules {
             let state = self.state.rules.entry(rule.id).or_insert_with(|| RuleState {
-                first_evaluated_ms: rule.alerting.is_some().then(|| inputs.now_ms()),
+                first_evaluated_at: rule.alerting.is_some().then(|| inputs.now()),
                 ..RuleState::default()
             });
             let began = Instant::now();
             let samples = inputs.rule(rule, &mut state.alerts, results).await;
             let missing = inputs.missing_of(rule);
             alert::name_late_edges(&mut state.alerts, |alert| {
-                missing.edge_names(time_ms, Some(alert))
+                missing.edge_names(time, Some(alert))
             });
-            state.late_edges = missing.edge_names(time_ms, None);
+            state.late_edges = missing.edge_names(time, None);
             state.seconds = began.elapsed().as_secs_f32();
             state.error = samples.as_ref().err().map(ToString::to_string);
             let Ok(mut samples) = samples else { continue };
@@ -86,16 +87,16 @@ impl GroupEvaluation {
             state.error = oversized.into_error().map(|error| error.to_string());
             let series = self.series.entry(rule.id).or_default();
             for ended in series.iter().filter(|labels| !samples.contains_key(labels)) {
-                results.end(ended, time_ms);
+                results.end(ended, time);
             }
             for (labels, value) in &samples {
-                results.add(labels, time_ms, value.clone());
+                results.add(labels, time, value.clone());
             }
             *series = samples.into_keys().collect();
         }
         let ids: BTreeSet<_> = inputs.group.rules.iter().map(|rule| rule.id).collect();
-        self.remove_rules(|id| !ids.contains(&id), time_ms, results);
-        self.state.evaluated_ms = Some(time_ms);
+        self.remove_rules(|id| !ids.contains(&id), time, results);
+        self.state.evaluated_at = Some(time);
         self.state.seconds = began.elapsed().as_secs_f32();
     }
 
@@ -103,13 +104,13 @@ impl GroupEvaluation {
     pub(crate) fn remove_rules(
         &mut self,
         is_removed: impl Fn(u64) -> bool,
-        time_ms: i64,
+        time: Timestamp,
         results: &mut Results,
     ) {
         self.state.rules.retain(|id, _| !is_removed(*id));
         for (_, series) in self.series.extract_if(.., |id, _| is_removed(*id)) {
             for labels in &series {
-                results.end(labels, time_ms);
+                results.end(labels, time);
             }
         }
     }
@@ -125,7 +126,7 @@ impl Inputs<'_> {
         results: &Results,
     ) -> Result<BTreeMap<Labels, SampleValue>, EvaluationError> {
         let query = RuleQuery { text: &rule.query, parsed: rule.parsed.as_ref() };
-        let found = self.querier.instant_parsed(results, query, self.time_ms).await?;
+        let found = self.querier.instant_parsed(results, query, self.time).await?;
         let Some(alerting) = &rule.alerting else {
             check_limit(found.len(), self.group.limit, "series")?;
             return by_labels(found.into_iter().map(|sample| {
@@ -163,10 +164,10 @@ impl Inputs<'_> {
         }
         let missing = self.missing_of(rule);
         let mut current = by_labels(current)?;
-        current.retain(|labels, _| !missing.may_cause(labels, self.time_ms));
-        let margin_ms = self.group.interval_ms + self.group.query_offset_ms;
-        let is_held = |alert: &Alert| missing.holds(alert, self.time_ms, margin_ms);
-        alert::advance(alerts, current, alerting, self.now_ms(), is_held);
+        current.retain(|labels, _| !missing.may_cause(labels, self.time));
+        let margin = self.group.interval + self.group.query_offset;
+        let is_held = |alert: &Alert| missing.holds(alert, self.time, margin);
+        alert::advance(alerts, current, alerting, self.now(), is_held);
         Ok(())
     }
 
@@ -198,7 +199,7 @@ impl Inputs<'_> {
             }
         }
         labels.set(ALERT_NAME, &rule.name);
-        Alert::new(labels, annotations, sample.value, self.now_ms())
+        Alert::new(labels, annotations, sample.value, self.now())
     }
 
     async fn expand(
@@ -208,7 +209,7 @@ impl Inputs<'_> {
         answers: &mut Answers,
         results: &Results,
     ) -> Result<String, ExpansionError> {
-        let scope = Scope { sample, external: self.external, now_ms: self.now_ms() };
+        let scope = Scope { sample, external: self.external, now: self.now() };
         let mut queries = 0;
         loop {
             match template.expand(&scope, answers) {
@@ -217,7 +218,7 @@ impl Inputs<'_> {
                 Expansion::NeedsQuery(query) => {
                     queries += 1;
                     Limit::TEMPLATE_QUERIES.check(queries)?;
-                    let answer = self.querier.instant(results, &query, self.time_ms).await;
+                    let answer = self.querier.instant(results, &query, self.time).await;
                     let answer =
                         answer.map_err(|error| ExpansionError::Execution(error.to_string()));
                     answers.insert(query, answer);
@@ -227,8 +228,8 @@ impl Inputs<'_> {
     }
 
     /// The time that alerts use as the present: the timestamp plus the rule group's query offset.
-    pub(crate) fn now_ms(&self) -> i64 {
-        self.time_ms + self.group.query_offset_ms
+    pub(crate) fn now(&self) -> Timestamp {
+        self.time + self.group.query_offset
     }
 }
 

@@ -13,6 +13,7 @@ use tributary_query::source::{SeriesSource, SourceError};
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Error, Params, ParsedQuery, QueryResult, Sample, Steps, Value};
 use tributary_runtime::{Budget, BudgetMetrics, Share};
+use tributary_time::Timestamp;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::error::EvaluationError;
@@ -102,22 +103,21 @@ impl Querier {
         &self,
         results: &Results,
         query: &str,
-        time_ms: i64,
+        time: Timestamp,
     ) -> Result<Vec<Sample>, EvaluationError> {
-        self.instant_parsed(results, RuleQuery { text: query, parsed: None }, time_ms).await
+        self.instant_parsed(results, RuleQuery { text: query, parsed: None }, time).await
     }
 
     pub(super) async fn instant_parsed(
         &self,
         results: &Results,
         query: RuleQuery<'_>,
-        time_ms: i64,
+        time: Timestamp,
     ) -> Result<Vec<Sample>, EvaluationError> {
-        let answer =
-            self.run(results, query, time_ms, None).await.map_err(|error| match error {
-                Error::Timeout => EvaluationError::Timeout(self.engine.options().timeout),
-                other => EvaluationError::Query(other),
-            })?;
+        let answer = self.run(results, query, time, None).await.map_err(|error| match error {
+            Error::Timeout => EvaluationError::Timeout(self.engine.options().timeout),
+            other => EvaluationError::Query(other),
+        })?;
         match answer.value {
             Value::Vector(samples) => Ok(samples),
             Value::Scalar(time, value) => Ok(vec![Sample::float(Labels::default(), time, value)]),
@@ -134,19 +134,19 @@ impl Querier {
         &self,
         results: &Results,
         query: RuleQuery<'_>,
-        time_ms: i64,
+        time: Timestamp,
         steps: Option<Steps>,
     ) -> Result<QueryResult, Error> {
         let description = QueryDescription {
             requester: Requester::Evaluator,
-            start_ms: steps.map(|steps| steps.start),
-            end_ms: Some(steps.map_or(time_ms, |steps| steps.end)),
-            step_ms: steps.map(|steps| steps.step),
+            start: steps.map(|steps| steps.start),
+            end: Some(steps.map_or(time, |steps| steps.end)),
+            step: steps.map(|steps| steps.step),
             ..QueryDescription::new(&self.origin, query.text)
         };
         let span = debug_span!(target: TARGET, "rule_query", query = query.text);
         let mut watched = self.slow_queries.watch(span, &self.tenant, description);
-        let running = self.run_with_retries(results, query, time_ms, steps);
+        let running = self.run_with_retries(results, query, time, steps);
         let answer = running.instrument(watched.span()).await;
         watched.set_outcome(answer.as_ref().err().map(|error| error.error_type().as_str()));
         answer
@@ -156,7 +156,7 @@ impl Querier {
         &self,
         results: &Results,
         RuleQuery { text: query, parsed }: RuleQuery<'_>,
-        time_ms: i64,
+        time: Timestamp,
         steps: Option<Steps>,
     ) -> Result<QueryResult, Error> {
         let stored = self.stored.as_ref().map(|stored| stored as &dyn SeriesSource);
@@ -171,14 +171,9 @@ impl Querier {
         loop {
             let running = match steps {
                 Some(steps) => self.engine.range(&source, &self.tenant, query, steps, &params),
-                None => self.engine.instant_parsed(
-                    &source,
-                    &self.tenant,
-                    query,
-                    parsed,
-                    time_ms,
-                    &params,
-                ),
+                None => {
+                    self.engine.instant_parsed(&source, &self.tenant, query, parsed, time, &params)
+                }
             };
             match self.permits.run(&self.tenant, query, self.memory.run(running)).await {
                 Err(Error::Source(SourceError::Store(_) | SourceError::Lost(_)))

@@ -10,8 +10,9 @@ use tributary_query::source::{
     ScanRequest, ScanResult, Selection, Series, SeriesSet, SeriesSource, SourceError,
 };
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
 
-pub(crate) type Points = BTreeMap<i64, SampleValue>;
+pub(crate) type Points = BTreeMap<Timestamp, SampleValue>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Results {
@@ -37,18 +38,18 @@ pub(crate) fn is_close(a: &SampleValue, b: &SampleValue) -> bool {
 impl Results {
     /// Adds a sample. The first value for a time wins, as in the shards. Only a stale marker is
     /// replaced, so that a series that one rule has ended may be continued by another one.
-    pub(crate) fn add(&mut self, labels: &Labels, time_ms: i64, value: impl Into<SampleValue>) {
+    pub(crate) fn add(&mut self, labels: &Labels, time: Timestamp, value: impl Into<SampleValue>) {
         let metric =
             self.by_metric.entry(labels.get(METRIC_NAME).unwrap_or_default().into()).or_default();
         let known =
-            metric.entry(labels.clone()).or_default().entry(time_ms).or_insert(SampleValue::STALE);
+            metric.entry(labels.clone()).or_default().entry(time).or_insert(SampleValue::STALE);
         if is_stale(known) {
             *known = value.into();
         }
     }
 
-    pub(crate) fn end(&mut self, labels: &Labels, time_ms: i64) {
-        self.add(labels, time_ms, SampleValue::STALE);
+    pub(crate) fn end(&mut self, labels: &Labels, time: Timestamp) {
+        self.add(labels, time, SampleValue::STALE);
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Labels, &Points)> {
@@ -109,7 +110,7 @@ impl SeriesSource for WithResults<'_> {
         Ok(scanned)
     }
 
-    async fn complete_to(&self, selection: &Selection) -> Result<Option<i64>, SourceError> {
+    async fn complete_to(&self, selection: &Selection) -> Result<Option<Timestamp>, SourceError> {
         let Some(stored) = self.stored else { return Ok(None) };
         stored.complete_to(selection).await
     }
@@ -134,9 +135,9 @@ impl WithResults<'_> {
     ) -> Result<SeriesSet, SourceError> {
         let selected = |(labels, points): (_, &Points)| {
             let points = points
-                .range(selection.start + 1..)
-                .take_while(|(time_ms, _)| **time_ms <= selection.end);
-            let points: Points = points.map(|(time_ms, value)| (*time_ms, value.clone())).collect();
+                .range(selection.start + Millis::ONE..)
+                .take_while(|(time, _)| **time <= selection.end);
+            let points: Points = points.map(|(time, value)| (*time, value.clone())).collect();
             (!points.is_empty()).then_some((labels, points))
         };
         let mut new = BTreeMap::<&Labels, Points>::new();

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use tributary_time::{Millis, Timestamp};
+
 use super::alert::Alert;
 use crate::definition::Rule;
 
@@ -11,13 +13,13 @@ const MAX_GAPS: usize = 16;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GroupState {
     /// The last timestamp that was evaluated.
-    pub evaluated_ms: Option<i64>,
+    pub evaluated_at: Option<Timestamp>,
     /// The duration of the last evaluation.
     pub seconds: f32,
     pub gaps: Vec<Gap>,
     pub(crate) rules: BTreeMap<u64, RuleState>,
     /// The time since which some shards could not be read.
-    pub(crate) lacks_shards_since_ms: Option<i64>,
+    pub(crate) lacks_shards_since: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -29,15 +31,15 @@ pub struct RuleState {
     pub seconds: f32,
     /// The time of the rule's first evaluation. Only alerting rules have it, unless release 0.1.0
     /// has written their state.
-    pub first_evaluated_ms: Option<i64>,
+    pub first_evaluated_at: Option<Timestamp>,
 }
 
 /// Timestamps whose recorded values are missing, or come from incomplete data. Both ends are
 /// included.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
-    pub from_ms: i64,
-    pub to_ms: i64,
+    pub from: Timestamp,
+    pub to: Timestamp,
     /// The reason for the gap. It continues the sentence "… because".
     pub reason: String,
 }
@@ -48,16 +50,16 @@ impl Gap {
 }
 
 impl GroupState {
-    /// Takes back all times after `now_ms`, since they are from a clock that was ahead. The alerts
+    /// Takes back all times after `now`, since they are from a clock that was ahead. The alerts
     /// stay as they are, and the rule group begins again with the present.
-    pub(crate) fn rewind(&mut self, now_ms: i64) {
-        self.evaluated_ms = None;
-        self.lacks_shards_since_ms = None;
-        self.gaps.retain(|gap| gap.to_ms <= now_ms);
+    pub(crate) fn rewind(&mut self, now: Timestamp) {
+        self.evaluated_at = None;
+        self.lacks_shards_since = None;
+        self.gaps.retain(|gap| gap.to <= now);
         for rule in self.rules.values_mut() {
-            rule.first_evaluated_ms = rule.first_evaluated_ms.map(|time_ms| time_ms.min(now_ms));
+            rule.first_evaluated_at = rule.first_evaluated_at.map(|time| time.min(now));
             for alert in &mut rule.alerts {
-                alert.rewind(now_ms);
+                alert.rewind(now);
             }
         }
     }
@@ -68,23 +70,22 @@ impl GroupState {
     }
 
     pub(crate) fn lacks_data(&self) -> bool {
-        self.lacks_shards_since_ms.is_some()
+        self.lacks_shards_since.is_some()
             || self.rules.values().any(|rule| !rule.late_edges.is_empty())
     }
 
-    pub(crate) fn add_gap(&mut self, gap: Gap, interval_ms: i64) {
-        let continued = |known: &&mut Gap| {
-            known.reason == gap.reason && gap.from_ms <= known.to_ms + 2 * interval_ms
-        };
+    pub(crate) fn add_gap(&mut self, gap: Gap, interval: Millis) {
+        let continued =
+            |known: &&mut Gap| known.reason == gap.reason && gap.from <= known.to + 2 * interval;
         match self.gaps.iter_mut().rfind(continued) {
-            Some(known) => known.to_ms = gap.to_ms,
+            Some(known) => known.to = gap.to,
             None => self.gaps.push(gap),
         }
         if self.gaps.len() > MAX_GAPS {
             let oldest = self.gaps.remove(0);
             let next = &mut self.gaps[0];
-            next.from_ms = oldest.from_ms.min(next.from_ms);
-            next.to_ms = oldest.to_ms.max(next.to_ms);
+            next.from = oldest.from.min(next.from);
+            next.to = oldest.to.max(next.to);
             next.reason = "of several faults".into();
         }
     }

@@ -21,6 +21,7 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 use tributary_model::{Labels, Tenant, rfc3339};
 use tributary_runtime::{Backoff, Clock, Metric, Outcome, metrics};
+use tributary_time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::notification::Notification;
@@ -116,11 +117,11 @@ impl Alertmanagers {
         let standby = async {
             while let Some(takeover) = &self.takeover {
                 sleep(STANDBY_INTERVAL).await;
-                let now_ms = clock.now_ms();
+                let now = clock.now();
                 let Some(role) = self.standby_role.lock().clone() else { continue };
-                let due = self.standby.lock().take_due(*takeover.borrow(), now_ms);
+                let due = self.standby.lock().take_due(*takeover.borrow(), now);
                 for (notification, has_changed) in due {
-                    self.queue(&role, &notification, has_changed.then_some(now_ms));
+                    self.queue(&role, &notification, has_changed.then_some(now));
                 }
             }
         };
@@ -150,20 +151,20 @@ impl Alertmanagers {
         }
     }
 
-    /// Adds a notification to the queues of its tenant's targets. `changed_ms` is the present time
+    /// Adds a notification to the queues of its tenant's targets. `changed_at` is the present time
     /// if the alert has just fired or been resolved. Webhooks get only such notifications.
     fn queue(
         &self,
         role: &Arc<dyn RoleCheck>,
         notification: &Notification,
-        changed_ms: Option<i64>,
+        changed_at: Option<Timestamp>,
     ) {
         let (labels, alert) = self.to_json(notification);
         let for_alertmanagers = Arc::from(alert.to_string());
         for target in self.targets.iter().filter(|target| target.takes(&notification.tenant)) {
-            let encoded = match changed_ms {
+            let encoded = match changed_at {
                 _ if !target.config.is_webhook => Arc::clone(&for_alertmanagers),
-                Some(now_ms) => self.for_webhook(&alert, notification.ends_ms > now_ms),
+                Some(now) => self.for_webhook(&alert, notification.ends_at > now),
                 None => continue,
             };
             let queues = target.queues.lock();
@@ -187,13 +188,13 @@ impl Alertmanagers {
 
     /// Returns the labels and the JSON of an alert.
     fn to_json(&self, notification: &Notification) -> (Labels, Value) {
-        let Notification { labels, annotations, starts_ms, ends_ms, query, .. } = notification;
+        let Notification { labels, annotations, starts_at, ends_at, query, .. } = notification;
         let labels = Labels::from_pairs(self.external.labels.iter().chain(labels.iter()));
         let alert = json!({
             "labels": labels,
             "annotations": annotations,
-            "startsAt": rfc3339::format(*starts_ms),
-            "endsAt": rfc3339::format(*ends_ms),
+            "startsAt": rfc3339::format(*starts_at),
+            "endsAt": rfc3339::format(*ends_at),
             "generatorURL": self.external.url.clone() + &query_link(query, true),
         });
         (labels, alert)

@@ -10,6 +10,7 @@ use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tributary_runtime::Cause;
+use tributary_time::Timestamp;
 
 use super::*;
 use crate::AlertmanagerClient;
@@ -161,8 +162,8 @@ fn alert(name: &str, text: &str) -> Notification {
         tenant: Tenant::default(),
         labels: Labels::from_pairs([("alertname", name)]),
         annotations: Labels::from_pairs([("text", text)]),
-        starts_ms: 1_000,
-        ends_ms: 2_500,
+        starts_at: Timestamp::from_ms(1_000),
+        ends_at: Timestamp::from_ms(2_500),
         query: "up == 0".into(),
     }
 }

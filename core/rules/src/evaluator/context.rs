@@ -13,6 +13,7 @@ use tributary_query::report::{QueryDescription, Requester, TARGET};
 use tributary_query::source::SourceError;
 use tributary_query::span_series::{Freshness, SpanSeries};
 use tributary_query::{Engine, POINT_BYTES};
+use tributary_time::{Millis, Timestamp};
 
 use super::alertmanagers::Alertmanagers;
 use super::lost_edges::without_lost_edges;
@@ -66,7 +67,7 @@ pub(super) struct Context {
     /// document is changed.
     pub(super) outages: Mutex<Outages>,
     /// When this core became the evaluator.
-    pub(super) began_ms: i64,
+    pub(super) began_at: Timestamp,
     /// The number of points that one query may have.
     pub(super) max_points: usize,
     /// The time in which all tenants together examine late data for incidents, by its priority.
@@ -82,7 +83,7 @@ pub(super) struct Context {
 
 /// Whether all shards can be read, and the distinct watermarks of the edges. Most edges have the
 /// same one, so this changes only a few times in each window.
-type Arrivals = (bool, BTreeSet<(i64, Delay, bool)>);
+type Arrivals = (bool, BTreeSet<(Timestamp, Delay, bool)>);
 
 /// The progress of a rule group.
 pub(super) struct Position {
@@ -90,16 +91,16 @@ pub(super) struct Position {
     /// Wakes the rule group's task when one of its inputs has advanced.
     pub(super) inputs_advanced: Arc<Notify>,
     /// The time up to which the rule group has stored all its results.
-    pub(super) until_ms: i64,
+    pub(super) until: Timestamp,
     /// The last timestamp whose evaluation has begun.
-    pub(super) begun_ms: i64,
+    pub(super) last_begun: Timestamp,
     /// Whether the rule group is caught up with the present.
     pub(super) is_current: bool,
     /// The results of the rule group's latest passes.
     pub(super) recent: Vec<Arc<Results>>,
     /// The first timestamp of the last pass, from which on `recent` has all results. `None` if
     /// there was no pass, or if a rule has failed in it.
-    pub(super) complete_from_ms: Option<i64>,
+    pub(super) complete_from: Option<Timestamp>,
     pub(super) corrections: mpsc::Sender<CorrectionRequest>,
 }
 
@@ -136,7 +137,7 @@ impl Context {
             source: source.with_max_points(max_samples),
             positions: Default::default(),
             arrivals: watch::Sender::default(),
-            began_ms: rules.clock.now_ms(),
+            began_at: rules.clock.now(),
             engine: Engine::new(tributary_query::Options {
                 max_samples,
                 memory: memory.check.clone(),
@@ -155,17 +156,16 @@ impl Context {
         }
     }
 
-    pub(super) fn now_ms(&self) -> i64 {
-        self.rules.clock.now_ms()
+    pub(super) fn now(&self) -> Timestamp {
+        self.rules.clock.now()
     }
 
     /// How long the results of work with this interval wait, so that those of many rule groups share
     /// their Raft entries.
-    pub(super) fn linger(&self, interval_ms: i64) -> Duration {
+    pub(super) fn linger(&self, interval: Millis) -> Duration {
         let groups = self.positions.lock().len() as u32;
-        let interval = Duration::from_millis(interval_ms.unsigned_abs());
         let linger = LINGER_PER_GROUP * groups.saturating_sub(FEW_GROUPS);
-        linger.min(interval / INTERVAL_PER_LINGER).min(MAX_LINGER)
+        linger.min(interval.to_duration() / INTERVAL_PER_LINGER).min(MAX_LINGER)
     }
 
     /// The watermarks of all edges. One reading serves all tasks for a moment, since it may have to
@@ -179,12 +179,12 @@ impl Context {
             return known;
         }
         let read = self.source.freshness().await.unwrap_or_default();
-        let edges = without_lost_edges(&read.edges, &self.rules.cluster.metadata(), self.now_ms());
+        let edges = without_lost_edges(&read.edges, &self.rules.cluster.metadata(), self.now());
         let freshness = Arc::new(Freshness { edges, ..read });
         *latest = Some((Instant::now(), freshness.clone()));
         let edges = freshness.edges.iter();
-        let edges = edges
-            .map(|edge| (edge.watermark_ms, Delay::for_edge(edge, &freshness), edge.is_awaited));
+        let edges =
+            edges.map(|edge| (edge.watermark, Delay::for_edge(edge, &freshness), edge.is_awaited));
         let arrivals = (freshness.has_all_shards, edges.collect());
         self.arrivals.send_if_modified(|known| std::mem::replace(known, arrivals) != *known);
         freshness

@@ -12,7 +12,8 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument, debug_span, error, warn};
 use tributary_metadata::DocumentChanges;
-use tributary_runtime::{DAY_MS, MAX_CLOCK_OFFSET_MS};
+use tributary_runtime::MAX_CLOCK_OFFSET;
+use tributary_time::{Millis, Timestamp};
 
 use super::context::{Context, CorrectionRequest, Position};
 use super::incidents::link_slo_alerts;
@@ -20,7 +21,7 @@ use super::metrics::GroupMetrics;
 use super::notification::take_due;
 use super::outages;
 use super::pace::Pace;
-use super::readiness::{Absent, PATIENCE_MS, Waiting};
+use super::readiness::{Absent, PATIENCE, Waiting};
 use super::role::{Deposed, RoleCheck};
 use crate::cluster::SLO_FILE;
 use crate::cluster::backfill::{Backfill, RuleFilter};
@@ -32,22 +33,22 @@ use crate::slo;
 
 /// How long a timestamp waits at least. Samples that an edge has acknowledged need about a second
 /// to reach their shards.
-const SETTLE_MS: i64 = 2_000;
+const SETTLE: Millis = Millis::from_secs(2);
 /// The time after which a pass begins no further timestamp.
 const PASS_TIME: Duration = Duration::from_secs(5);
 /// The largest number of timestamps in one pass, which limits the memory of its samples.
 const PASS_TIMESTAMPS: usize = 20;
 /// How far back a rule group catches up. A backfill records what is older, so that alerts catch up
 /// soon.
-const CATCH_UP_MS: i64 = 3_600_000;
+const CATCH_UP: Millis = Millis::HOUR;
 /// How far back the backfill for skipped timestamps goes. A longer gap is more likely a jump of the
 /// clock than an outage.
-const MAX_BACKFILL_MS: i64 = 31 * DAY_MS;
+const MAX_BACKFILL: Millis = Millis::from_days(31);
 /// A task whose first timestamp is overdue by more than this follows a downtime of the cluster, and
 /// not a change of the evaluator.
-const DOWNTIME_MS: i64 = 30_000;
+const DOWNTIME: Millis = Millis::from_secs(30);
 /// How long shards that cannot be read keep alerts from being resolved.
-const HOLD_MS: i64 = 15 * 60_000;
+const HOLD: Millis = Millis::from_mins(15);
 /// The size limit of a rule group's state after compression, in bytes.
 const MAX_STATE_BYTES: usize = 2 << 20;
 /// The time for which stored results are still read from memory. After it, a replica either has
@@ -71,7 +72,7 @@ pub(super) struct GroupTask {
     recent: Vec<(Instant, Arc<Results>)>,
     inputs_advanced: Arc<Notify>,
     /// When the rule group last skipped timestamps because it was too slow.
-    skipped_ms: Option<i64>,
+    skipped_at: Option<Timestamp>,
     lacks_shards: bool,
     /// Whether the last pass has reached the present.
     is_current: bool,
@@ -80,7 +81,7 @@ pub(super) struct GroupTask {
     /// Documents that are saved with the next state.
     unsaved: DocumentChanges,
     /// When the task began. A new rule group begins with the last timestamp before this time.
-    began_ms: i64,
+    began_at: Timestamp,
     /// Whether the task began after a downtime of the cluster, before which all edges were on time.
     follows_downtime: bool,
 }
@@ -93,14 +94,13 @@ impl GroupTask {
         let saved = context.rules.saved_state(&scheduled).inspect_err(|error| {
             let ScheduledGroup { tenant, file, group, .. } = &*scheduled;
             error!(%tenant, file, group = group.name, "{error}");
-            *context.metrics.lost_states.lock().entry(tenant.clone()).or_default() =
-                context.now_ms();
+            *context.metrics.lost_states.lock().entry(tenant.clone()).or_default() = context.now();
         });
         let evaluation = GroupEvaluation::new(saved.unwrap_or_default());
-        let began_ms = context.now_ms();
+        let began_at = context.now();
         let (corrections, mut requested_corrections) = mpsc::channel(1);
         let mut task = GroupTask {
-            began_ms,
+            began_at,
             follows_downtime: false,
             context,
             scheduled,
@@ -108,7 +108,7 @@ impl GroupTask {
             results: Default::default(),
             recent: Default::default(),
             inputs_advanced: Arc::default(),
-            skipped_ms: None,
+            skipped_at: None,
             lacks_shards: false,
             is_current: false,
             corrections,
@@ -116,12 +116,12 @@ impl GroupTask {
             unsaved: Default::default(),
         };
         task.return_from_the_future();
-        task.follows_downtime = task.evaluation.state.evaluated_ms.is_some()
+        task.follows_downtime = task.evaluation.state.evaluated_at.is_some()
             && !task.evaluation.state.lacks_data()
-            && began_ms - task.due_ms(task.next_ms()) > DOWNTIME_MS;
+            && began_at - task.due_at(task.next_time()) > DOWNTIME;
         task.publish(false, |_| None);
         let goes_on =
-            task.evaluation.state.evaluated_ms.is_some() && !task.context.rules.cluster.is_alone();
+            task.evaluation.state.evaluated_at.is_some() && !task.context.rules.cluster.is_alone();
         if goes_on && !task.scheduled.inputs.is_empty() {
             // The last results of the evaluator before are in no memory of this core.
             sleep(REPLICATION_TIME).await;
@@ -143,13 +143,9 @@ impl GroupTask {
             if task.try_pass().await? {
                 continue;
             }
-            let until_due_ms = task.due_ms(task.next_ms()) + SETTLE_MS - task.context.now_ms();
-            let is_due = until_due_ms <= 0;
-            let pause = if is_due {
-                MAX_WAIT
-            } else {
-                Duration::from_millis(until_due_ms as u64).min(MAX_SLEEP)
-            };
+            let until_due = task.due_at(task.next_time()) + SETTLE - task.context.now();
+            let is_due = until_due <= Millis::ZERO;
+            let pause = if is_due { MAX_WAIT } else { until_due.to_duration().min(MAX_SLEEP) };
             let mut arrivals = is_due.then_some(arrivals);
             let has_arrived = async { arrivals.as_mut()?.changed().await.ok() };
             let woken = async {
@@ -171,7 +167,7 @@ impl GroupTask {
     /// Finds the series of the last timestamp of an earlier evaluator, by evaluating that again.
     async fn find_series(&mut self) {
         let state = self.evaluation.state.clone();
-        let Some(time_ms) = state.evaluated_ms else { return };
+        let Some(time) = state.evaluated_at else { return };
         let querier = self.context.querier(&self.scheduled, &Absent::default(), self.origin());
         let held = MissingData { holds_alerts: true, ..MissingData::default() };
         let missing =
@@ -179,7 +175,7 @@ impl GroupTask {
         let external = &self.context.rules.options.external;
         let inputs = Inputs {
             group: &self.scheduled.group,
-            time_ms,
+            time,
             querier: &querier,
             external,
             missing: &missing,
@@ -192,7 +188,7 @@ impl GroupTask {
     async fn try_pass(&mut self) -> Result<bool, Deposed> {
         self.return_from_the_future();
         self.skip_old_timestamps();
-        let Some(absent) = self.ready(self.next_ms()).await else { return Ok(false) };
+        let Some(absent) = self.ready(self.next_time()).await else { return Ok(false) };
         let ScheduledGroup { tenant, file, group, .. } = &*self.scheduled;
         let span = debug_span!(
             target: "tributary::rules",
@@ -209,24 +205,24 @@ impl GroupTask {
     /// data.
     async fn pass(&mut self, mut absent: Absent) -> Result<(), Deposed> {
         let began = Instant::now();
-        let first_ms = self.next_ms();
+        let first = self.next_time();
         let mut has_caught_up = false;
         let mut has_failed = false;
         for _ in 0..PASS_TIMESTAMPS {
-            let span =
-                debug_span!(target: "tributary::rules", "evaluate", time_ms = self.next_ms());
+            let time_ms = self.next_time().as_ms();
+            let span = debug_span!(target: "tributary::rules", "evaluate", time_ms);
             self.evaluate(&absent, has_failed).instrument(span).await?;
             has_failed |= self.evaluation.state.rules.values().any(|rule| rule.error.is_some());
-            let next = self.ready(self.next_ms()).await;
+            let next = self.ready(self.next_time()).await;
             has_caught_up = next.is_none();
             match next {
                 Some(next) if began.elapsed() < PASS_TIME => absent = next,
                 _ => break,
             }
         }
-        let last_ms = self.evaluation.state.evaluated_ms.unwrap_or(first_ms);
+        let last = self.evaluation.state.evaluated_at.unwrap_or(first);
         let span = debug_span!(target: "tributary::rules", "store_samples");
-        self.store(first_ms, last_ms).instrument(span).await?;
+        self.store(first, last).instrument(span).await?;
         let state = &mut self.evaluation.state;
         if self.scheduled.file == SLO_FILE
             && state.rules.values().any(|rule| !rule.alerts.is_empty())
@@ -236,7 +232,7 @@ impl GroupTask {
                 state,
                 &rules.incidents(&self.scheduled.tenant),
                 &rules.options.naming,
-                last_ms,
+                last,
             );
         }
         let is_too_slow = self.pace.end_pass(Instant::now(), has_caught_up);
@@ -245,9 +241,9 @@ impl GroupTask {
         }
         self.save().await?;
         let is_current = is_too_slow
-            || self.context.now_ms() - self.due_ms(self.next_ms()) < 2 * PATIENCE_MS
+            || self.context.now() - self.due_at(self.next_time()) < 2 * PATIENCE
             || (has_caught_up && self.follows_current_inputs());
-        self.publish(is_current, |_| (!has_failed).then_some(first_ms));
+        self.publish(is_current, |_| (!has_failed).then_some(first));
         self.notify();
         Ok(())
     }
@@ -258,9 +254,9 @@ impl GroupTask {
         if let Some(state) = self.evaluation.state.rules.get_mut(&rule) {
             let before = state.clone();
             // The rule that covers a service's SLO changes when other services come and go.
-            let created_ms =
-                if self.scheduled.file == SLO_FILE { None } else { state.first_evaluated_ms };
-            correction.apply(state, created_ms.unwrap_or(i64::MIN), self.context.now_ms());
+            let created_at =
+                if self.scheduled.file == SLO_FILE { None } else { state.first_evaluated_at };
+            correction.apply(state, created_at.unwrap_or(Timestamp::MIN), self.context.now());
             if *state != before {
                 self.save().await?;
                 self.notify();
@@ -278,7 +274,7 @@ impl GroupTask {
     }
 
     fn linger(&self) -> Duration {
-        self.context.linger(self.scheduled.group.interval_ms)
+        self.context.linger(self.scheduled.group.interval)
     }
 
     fn notify(&mut self) {
@@ -289,8 +285,8 @@ impl GroupTask {
         let is_tenant = |name: &str| {
             cluster.tenant_registry.tenants.keys().any(|tenant| tenant.as_str() == name)
         };
-        let now_ms = self.context.now_ms();
-        let due = take_due(&self.scheduled, &mut self.evaluation.state, is_tenant, now_ms);
+        let now = self.context.now();
+        let due = take_due(&self.scheduled, &mut self.evaluation.state, is_tenant, now);
         let role: Arc<dyn RoleCheck> = Arc::new(self.context.role.clone());
         self.context.alertmanagers.notify(&role, &due);
     }
@@ -306,22 +302,22 @@ impl GroupTask {
 
     /// Goes on with the present if the cluster time was ahead, instead of waiting for that time.
     fn return_from_the_future(&mut self) {
-        let now_ms = self.context.now_ms();
+        let now = self.context.now();
         let state = &mut self.evaluation.state;
-        self.began_ms = self.began_ms.min(now_ms);
-        if state.evaluated_ms > Some(now_ms.saturating_add_unsigned(MAX_CLOCK_OFFSET_MS)) {
-            state.rewind(now_ms);
-            self.began_ms = now_ms;
+        self.began_at = self.began_at.min(now);
+        if state.evaluated_at > Some(now.saturating_add(MAX_CLOCK_OFFSET)) {
+            state.rewind(now);
+            self.began_at = now;
             self.publish(false, |_| None);
         }
     }
 
     /// The next timestamp to evaluate. A new rule group begins at once, with the latest past one.
-    fn next_ms(&self) -> i64 {
+    fn next_time(&self) -> Timestamp {
         let group = &self.scheduled.group;
-        match self.evaluation.state.evaluated_ms {
-            Some(evaluated_ms) => group.timestamp_at(evaluated_ms) + group.interval_ms,
-            None => group.timestamp_at(self.began_ms - group.query_offset_ms),
+        match self.evaluation.state.evaluated_at {
+            Some(evaluated_at) => group.timestamp_at(evaluated_at) + group.interval,
+            None => group.timestamp_at(self.began_at - group.query_offset),
         }
     }
 
@@ -340,30 +336,28 @@ impl GroupTask {
         format!("rule group {} in {}", self.scheduled.group.name, self.scheduled.file)
     }
 
-    fn due_ms(&self, time_ms: i64) -> i64 {
-        time_ms + self.scheduled.group.query_offset_ms
+    fn due_at(&self, time: Timestamp) -> Timestamp {
+        time + self.scheduled.group.query_offset
     }
 
     /// Returns the data without which a timestamp is evaluated, or `None` if it has to wait.
-    async fn ready(&self, time_ms: i64) -> Option<Absent> {
+    async fn ready(&self, time: Timestamp) -> Option<Absent> {
         let context = &self.context;
-        let due_ms = self.due_ms(time_ms);
-        let is_there = |input| {
-            context.positions.lock().get(input).is_some_and(|input| input.until_ms >= time_ms)
-        };
-        if context.now_ms() < due_ms + SETTLE_MS || !self.scheduled.inputs.iter().all(is_there) {
+        let due_at = self.due_at(time);
+        let is_there =
+            |input| context.positions.lock().get(input).is_some_and(|input| input.until >= time);
+        if context.now() < due_at + SETTLE || !self.scheduled.inputs.iter().all(is_there) {
             return None;
         }
-        let lacked_shards = self.evaluation.state.lacks_shards_since_ms.is_some();
-        let since_ms = if lacked_shards { due_ms } else { due_ms.max(self.began_ms) };
+        let lacked_shards = self.evaluation.state.lacks_shards_since.is_some();
+        let since = if lacked_shards { due_at } else { due_at.max(self.began_at) };
         let scheduled = &*self.scheduled;
         let freshness = context.freshness().await.for_tenant(&scheduled.tenant);
         let waiting = Waiting {
-            time_ms,
-            waited_ms: context.now_ms() - since_ms,
+            time,
+            waited: context.now() - since,
             reads_spans: scheduled.reads_spans.contains(&true),
-            follows_downtime: self.follows_downtime
-                && context.now_ms() < self.began_ms + PATIENCE_MS,
+            follows_downtime: self.follows_downtime && context.now() < self.began_at + PATIENCE,
             is_fed_by: &|edge| {
                 scheduled
                     .group
@@ -378,7 +372,7 @@ impl GroupTask {
     /// Evaluates the next timestamp. `has_failed` says whether a rule has failed earlier in this
     /// pass.
     async fn evaluate(&mut self, absent: &Absent, has_failed: bool) -> Result<(), Deposed> {
-        let time_ms = self.next_ms();
+        let time = self.next_time();
         let scheduled = self.scheduled.clone();
         let context = self.context.clone();
         let group = &*scheduled.group;
@@ -386,17 +380,17 @@ impl GroupTask {
             .positions
             .lock()
             .entry(scheduled.key.clone())
-            .and_modify(|own| own.begun_ms = time_ms);
-        outages::note(&context, &absent.edges, time_ms).await?;
+            .and_modify(|own| own.last_begun = time);
+        outages::note(&context, &absent.edges, time).await?;
         let before = self.evaluation.state.clone();
-        let since_ms = absent.lacks_shards.then(|| before.lacks_shards_since_ms.unwrap_or(time_ms));
+        let since = absent.lacks_shards.then(|| before.lacks_shards_since.unwrap_or(time));
         let mut querier = context.querier(&scheduled, absent, self.origin());
-        let (recent, are_complete) = self.recent_results(time_ms);
+        let (recent, are_complete) = self.recent_results(time);
         querier.recent = recent;
         if scheduled.file == SLO_FILE {
             let naming = &context.rules.options.naming;
             querier.stored = querier.stored.map(|source| {
-                slo::sharing_windows(source, &scheduled.tenant, naming, &group.name, time_ms)
+                slo::sharing_windows(source, &scheduled.tenant, naming, &group.name, time)
             });
             if are_complete && !has_failed {
                 querier.is_in_memory = slo::is_recorded;
@@ -407,15 +401,14 @@ impl GroupTask {
         let mut missing =
             outages::missing_data(&context, &scheduled, &group.rules, &absent.edges, &healing);
         for rule_missing in missing.values_mut() {
-            rule_missing.holds_alerts =
-                since_ms.is_some_and(|since_ms| since_ms >= time_ms - HOLD_MS);
+            rule_missing.holds_alerts = since.is_some_and(|since| since >= time - HOLD);
         }
-        let inputs = Inputs { group, time_ms, querier: &querier, external, missing: &missing };
+        let inputs = Inputs { group, time, querier: &querier, external, missing: &missing };
         self.evaluation.evaluate(&inputs, &mut self.results).await;
 
         let state = &mut self.evaluation.state;
-        state.lacks_shards_since_ms = since_ms;
-        let interval = Duration::from_millis(group.interval_ms as u64);
+        state.lacks_shards_since = since;
+        let interval = group.interval.to_duration();
         self.pace.note_evaluation(Instant::now(), Duration::from_secs_f32(state.seconds), interval);
         context.metrics.evaluations.add(group.rules.len() as u64);
         let mut reason = absent.lacks_shards.then(|| Gap::LACKS_SHARDS.into());
@@ -432,7 +425,7 @@ impl GroupTask {
             }
         }
         if let Some(reason) = reason {
-            self.add_gap(time_ms, time_ms, reason);
+            self.add_gap(time, time, reason);
         }
         self.lacks_shards = absent.lacks_shards;
         Ok(())
@@ -440,24 +433,26 @@ impl GroupTask {
 
     /// The latest results of this rule group and of those that it reads, and whether they have the
     /// latest sample of each series at a time.
-    fn recent_results(&self, time_ms: i64) -> (Vec<Arc<Results>>, bool) {
+    fn recent_results(&self, time: Timestamp) -> (Vec<Arc<Results>>, bool) {
         let positions = self.context.positions.lock();
         let keys = self.scheduled.inputs.iter().chain([&self.scheduled.key]);
         let groups = keys.map(|key| positions.get(key));
         let is_complete = |position: Option<&Position>| {
-            position
-                .and_then(|position| position.complete_from_ms)
-                .is_some_and(|from_ms| from_ms <= time_ms)
+            position.and_then(|position| position.complete_from).is_some_and(|from| from <= time)
         };
         let recent = groups.clone().flatten().flat_map(|position| position.recent.clone());
         (recent.collect(), groups.into_iter().all(is_complete))
     }
 
     /// Stores the samples of a pass. If the shards do not accept them, alerting continues anyway.
-    async fn store(&mut self, first_ms: i64, last_ms: i64) -> Result<(), Deposed> {
+    async fn store(&mut self, first: Timestamp, last: Timestamp) -> Result<(), Deposed> {
         let ScheduledGroup { tenant, file, group, .. } = &*self.scheduled.clone();
-        let stored =
-            self.context.role.store(tenant, self.results.iter(), first_ms - 1, self.linger());
+        let stored = self.context.role.store(
+            tenant,
+            self.results.iter(),
+            first - Millis::ONE,
+            self.linger(),
+        );
         if let Err(error) = stored.await? {
             if self.evaluation.state.rules.values().all(|rule| rule.error.is_none())
                 && !self.lacks_shards
@@ -468,7 +463,7 @@ impl GroupTask {
                 rule.error
                     .get_or_insert_with(|| format!("some results could not be stored: {error}"));
             }
-            self.add_gap(first_ms, last_ms, "the shards did not take the results".into());
+            self.add_gap(first, last, "the shards did not take the results".into());
         }
         self.recent.retain(|(stored, _)| stored.elapsed() < REPLICATION_TIME);
         self.recent.push((Instant::now(), Arc::new(std::mem::take(&mut self.results))));
@@ -478,21 +473,21 @@ impl GroupTask {
     /// Leaves timestamps that are very old to a backfill.
     fn skip_old_timestamps(&mut self) {
         let ScheduledGroup { tenant, file, group, .. } = &*self.scheduled.clone();
-        let from_ms = self.next_ms();
-        let ordered_ms = self.context.now_ms();
-        let to_ms = group.timestamp_at(ordered_ms - group.query_offset_ms - CATCH_UP_MS)
-            - 2 * group.interval_ms;
+        let from = self.next_time();
+        let ordered_at = self.context.now();
+        let to =
+            group.timestamp_at(ordered_at - group.query_offset - CATCH_UP) - 2 * group.interval;
         // The margin keeps a rule group that catches up slowly from ordering one backfill after the
         // other.
-        if to_ms < from_ms + CATCH_UP_MS {
+        if to < from + CATCH_UP {
             return;
         }
-        self.evaluation.state.evaluated_ms = Some(to_ms);
-        self.add_gap(from_ms, to_ms, "no core evaluated the rules".into());
+        self.evaluation.state.evaluated_at = Some(to);
+        self.add_gap(from, to, "no core evaluated the rules".into());
         let filter =
             RuleFilter { file: file.clone(), group: group.name.clone(), rule: String::new() };
-        let from_ms = from_ms.max(group.timestamp_at(to_ms - MAX_BACKFILL_MS));
-        let backfill = Backfill { filter, from_ms, to_ms, ordered_ms, ..Backfill::default() };
+        let from = from.max(group.timestamp_at(to - MAX_BACKFILL));
+        let backfill = Backfill { filter, from, to, ordered_at, ..Backfill::default() };
         if group.has_recording_rules() {
             self.unsaved.insert(backfill.key(tenant), Some(pack(&backfill)));
         }
@@ -501,22 +496,19 @@ impl GroupTask {
     /// Skips all timestamps that are due, except the latest.
     fn skip_due_timestamps(&mut self) {
         let group = self.scheduled.group.clone();
-        let from_ms = self.next_ms();
-        let to_ms =
-            group.timestamp_at(self.context.now_ms() - group.query_offset_ms) - group.interval_ms;
-        if from_ms <= to_ms {
-            self.evaluation.state.evaluated_ms = Some(to_ms);
-            self.context.metrics.missed.add(((to_ms - from_ms) / group.interval_ms + 1) as u64);
-            self.skipped_ms = Some(self.context.now_ms());
-            self.add_gap(from_ms, to_ms, Gap::TOO_SLOW.into());
+        let from = self.next_time();
+        let to = group.timestamp_at(self.context.now() - group.query_offset) - group.interval;
+        if from <= to {
+            self.evaluation.state.evaluated_at = Some(to);
+            self.context.metrics.missed.add(((to - from) / group.interval + 1) as u64);
+            self.skipped_at = Some(self.context.now());
+            self.add_gap(from, to, Gap::TOO_SLOW.into());
         }
     }
 
-    fn add_gap(&mut self, from_ms: i64, to_ms: i64, reason: String) {
+    fn add_gap(&mut self, from: Timestamp, to: Timestamp, reason: String) {
         if self.scheduled.group.has_recording_rules() {
-            self.evaluation
-                .state
-                .add_gap(Gap { from_ms, to_ms, reason }, self.scheduled.group.interval_ms);
+            self.evaluation.state.add_gap(Gap { from, to, reason }, self.scheduled.group.interval);
         }
     }
 
@@ -546,12 +538,12 @@ impl GroupTask {
         }
     }
 
-    /// Tells the metrics and the rule groups that wait for this one how far it is. `complete_from_ms`
-    /// updates [`Position::complete_from_ms`], which a backfill may have withdrawn.
+    /// Tells the metrics and the rule groups that wait for this one how far it is. `complete_from`
+    /// updates [`Position::complete_from`], which a backfill may have withdrawn.
     fn publish(
         &mut self,
         is_current: bool,
-        complete_from_ms: impl FnOnce(Option<i64>) -> Option<i64>,
+        complete_from: impl FnOnce(Option<Timestamp>) -> Option<Timestamp>,
     ) {
         self.is_current = is_current;
         let scheduled = self.scheduled.clone();
@@ -560,8 +552,8 @@ impl GroupTask {
         let failing = state.rules.values().filter(|rule| rule.error.is_some()).count();
         let metrics = GroupMetrics {
             scheduled: scheduled.clone(),
-            due_ms: self.due_ms(self.next_ms()),
-            skipped_ms: self.skipped_ms,
+            due_at: self.due_at(self.next_time()),
+            skipped_at: self.skipped_at,
             failing,
             seconds: state.seconds,
         };
@@ -571,11 +563,9 @@ impl GroupTask {
         let position = Position {
             scheduled: scheduled.clone(),
             inputs_advanced: self.inputs_advanced.clone(),
-            complete_from_ms: complete_from_ms(
-                positions.get(&key).and_then(|own| own.complete_from_ms),
-            ),
-            until_ms: self.next_ms() - 1,
-            begun_ms: self.next_ms() - self.scheduled.group.interval_ms,
+            complete_from: complete_from(positions.get(&key).and_then(|own| own.complete_from)),
+            until: self.next_time() - Millis::ONE,
+            last_begun: self.next_time() - self.scheduled.group.interval,
             corrections: self.corrections.clone(),
             is_current,
             recent,
@@ -596,16 +586,16 @@ impl GroupTask {
     /// resolve its alerts when they expire.
     async fn remove(mut self) -> Result<(), Deposed> {
         let key = self.scheduled.key.clone();
-        let time_ms = self.next_ms().min(self.context.now_ms());
+        let time = self.next_time().min(self.context.now());
         self.context.metrics.groups.lock().remove(&key);
         self.context.positions.lock().remove(&key);
-        self.evaluation.remove_rules(|_| true, time_ms, &mut self.results);
+        self.evaluation.remove_rules(|_| true, time, &mut self.results);
         // A rule group that was renamed or moved continues with the same series.
         let catalogue = self.context.rules.catalogue();
         let groups = catalogue.groups_of(&self.scheduled.tenant).iter();
         let rules: Vec<_> = groups.flat_map(|other| &other.group.rules).collect();
         self.results.retain(|series| !rules.iter().any(|rule| rule.may_write(series)));
-        self.store(time_ms, time_ms).await?;
+        self.store(time, time).await?;
         self.context.role.save([(key, None)].into()).await
     }
 }

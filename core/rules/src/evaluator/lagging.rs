@@ -7,29 +7,30 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tributary_model::{Labels, Tenant};
+use tributary_time::{Millis, Timestamp};
 
 use super::context::Context;
 use super::metrics::GroupMetrics;
-use super::notification::{Notification, RESEND_MS, VALID_MS, with_tenant};
+use super::notification::{Notification, RESEND, VALID, with_tenant};
 use super::role::{Deposed, RoleCheck};
-use crate::cluster::health::MAX_LAG_MS;
+use crate::cluster::health::MAX_LAG;
 use crate::cluster::scheduled_group::ScheduledGroup;
 
 const ALERT: &str = "TributaryRulesBehind";
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a tenant has to lag before its alert fires, so that catching up after a downtime raises
 /// none.
-const PENDING_MS: i64 = 120_000;
+const PENDING: Millis = Millis::from_mins(2);
 /// How long a rule group counts as lagging after it has skipped timestamps, or two intervals if
 /// they are longer.
-const SKIPPED_MS: i64 = 300_000;
+const SKIPPED: Millis = Millis::from_mins(5);
 /// The number of tenants that the status names.
 const MAX_NAMED: usize = 5;
 
 /// The state of one tenant's alert.
 struct Lagging {
-    since_ms: i64,
-    sent_ms: Option<i64>,
+    since: Timestamp,
+    sent_at: Option<Timestamp>,
     problem: String,
 }
 
@@ -38,10 +39,10 @@ pub(super) async fn watch(context: Arc<Context>) -> Result<(), Deposed> {
     let mut tenants = BTreeMap::<Tenant, Lagging>::new();
     loop {
         sleep(CHECK_INTERVAL).await;
-        let now_ms = context.now_ms();
+        let now = context.now();
         let mut problems = BTreeMap::new();
         for group in context.metrics.groups.lock().values() {
-            if let Some(problem) = problem(group, now_ms) {
+            if let Some(problem) = problem(group, now) {
                 problems.entry(group.scheduled.tenant.clone()).or_insert(problem);
             }
         }
@@ -50,18 +51,19 @@ pub(super) async fn watch(context: Arc<Context>) -> Result<(), Deposed> {
         problems.remove(&Tenant::system());
         let mut due = Vec::new();
         for (tenant, ended) in tenants.extract_if(.., |tenant, _| !problems.contains_key(tenant)) {
-            if ended.sent_ms.is_some() {
-                due.push(ended.notification(&tenant, now_ms));
+            if ended.sent_at.is_some() {
+                due.push(ended.notification(&tenant, now));
             }
         }
         for (tenant, problem) in problems {
-            let new = Lagging { since_ms: now_ms, sent_ms: None, problem: String::new() };
+            let new = Lagging { since: now, sent_at: None, problem: String::new() };
             let lagging = tenants.entry(tenant.clone()).or_insert(new);
             lagging.problem = problem;
-            let due_ms = lagging.sent_ms.map_or(lagging.since_ms + PENDING_MS, |ms| ms + RESEND_MS);
-            if now_ms >= due_ms {
-                lagging.sent_ms = Some(now_ms);
-                due.push(lagging.notification(&tenant, now_ms + VALID_MS));
+            let due_at =
+                lagging.sent_at.map_or(lagging.since + PENDING, |sent_at| sent_at + RESEND);
+            if now >= due_at {
+                lagging.sent_at = Some(now);
+                due.push(lagging.notification(&tenant, now + VALID));
             }
         }
         context.alertmanagers.notify(&role, &due);
@@ -70,20 +72,20 @@ pub(super) async fn watch(context: Arc<Context>) -> Result<(), Deposed> {
 
 /// Says why a rule group counts as lagging, or `None` if it does not. One that waits for other rule
 /// groups is not blamed for its delay.
-fn problem(group: &GroupMetrics, now_ms: i64) -> Option<String> {
-    let GroupMetrics { scheduled, due_ms, skipped_ms, seconds, .. } = group;
+fn problem(group: &GroupMetrics, now: Timestamp) -> Option<String> {
+    let GroupMetrics { scheduled, due_at, skipped_at, seconds, .. } = group;
     let ScheduledGroup { file, group, inputs, .. } = &**scheduled;
     let name = || format!("the rule group {:?} in {file}", group.name);
-    if skipped_ms.is_some_and(|ms| now_ms - ms < SKIPPED_MS.max(2 * group.interval_ms)) {
-        let interval = group.interval_ms / 1000;
+    if skipped_at.is_some_and(|time| now - time < SKIPPED.max(2 * group.interval)) {
+        let interval = group.interval.as_secs();
         return Some(format!(
             "{} skips evaluations, since it takes {seconds:.0} s and its interval is {interval} s",
             name()
         ));
     }
-    let lag_ms = now_ms - due_ms;
-    (inputs.is_empty() && lag_ms > MAX_LAG_MS)
-        .then(|| format!("{} is {} s behind", name(), lag_ms / 1000))
+    let lag = now - *due_at;
+    (inputs.is_empty() && lag > MAX_LAG)
+        .then(|| format!("{} is {} s behind", name(), lag.as_secs()))
 }
 
 fn warnings(problems: &BTreeMap<Tenant, String>) -> Vec<String> {
@@ -103,7 +105,7 @@ fn warnings(problems: &BTreeMap<Tenant, String>) -> Vec<String> {
 }
 
 impl Lagging {
-    fn notification(&self, tenant: &Tenant, ends_ms: i64) -> Notification {
+    fn notification(&self, tenant: &Tenant, ends_at: Timestamp) -> Notification {
         let labels = Labels::from_pairs([("alertname", ALERT), ("severity", "warning")]);
         let description = format!(
             "Alerts and recorded series come late: {}. Make its queries cheaper, divide it, or give it a longer interval.",
@@ -117,8 +119,8 @@ impl Lagging {
             tenant: tenant.clone(),
             labels: with_tenant(labels, tenant, |_| false),
             annotations,
-            starts_ms: self.since_ms,
-            ends_ms,
+            starts_at: self.since,
+            ends_at,
             query: "ALERTS".into(),
         }
     }

@@ -3,14 +3,15 @@
 
 use tributary_metadata::ClusterMetadata;
 use tributary_query::span_series::EdgeWatermark;
+use tributary_time::Timestamp;
 
-use super::readiness::PATIENCE_MS;
+use super::readiness::PATIENCE;
 
 /// Returns the edges that may still send data.
 pub(super) fn without_lost_edges(
     edges: &[EdgeWatermark],
     metadata: &ClusterMetadata,
-    now_ms: i64,
+    now: Timestamp,
 ) -> Vec<EdgeWatermark> {
     let name_of = |edge: &EdgeWatermark| {
         metadata.edges.get(&edge.edge.to_string()).map(|member| &member.name)
@@ -20,12 +21,12 @@ pub(super) fn without_lost_edges(
         name_of(edge).is_some_and(|name| cores.any(|core| core.name == name.short()))
     };
     let has_successor = |edge: &EdgeWatermark| {
-        let mut later = edges.iter().filter(|other| other.watermark_ms > edge.watermark_ms);
+        let mut later = edges.iter().filter(|other| other.watermark > edge.watermark);
         later.any(|other| name_of(other) == name_of(edge))
     };
     let mut remaining = Vec::new();
     for edge in edges {
-        let is_silent = edge.watermark_ms < now_ms - PATIENCE_MS;
+        let is_silent = edge.watermark < now - PATIENCE;
         if edge.is_awaited || !is_silent || (has_core(edge) && !has_successor(edge)) {
             remaining.push(edge.clone());
         }

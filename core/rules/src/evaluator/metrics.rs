@@ -6,6 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tributary_model::Tenant;
 use tributary_runtime::{BudgetMetrics, Counter, Metric, NamedBudget, metric_specs, metrics};
+use tributary_time::{Millis, Timestamp};
 
 use super::remote_write::TargetMetrics;
 use crate::cluster::document::Key;
@@ -33,7 +34,7 @@ metrics! {
         pub(super) unreadable: Mutex<Vec<Tenant>>,
         /// For each tenant, when a saved state last turned out to be unreadable. The next
         /// evaluation replaces that state.
-        pub(super) lost_states: Mutex<BTreeMap<Tenant, i64>>,
+        pub(super) lost_states: Mutex<BTreeMap<Tenant, Timestamp>>,
     }
 }
 
@@ -61,21 +62,21 @@ metric_specs! {
 }
 
 /// How long an unreadable state is reported, so that an alert can fire.
-const LOST_STATE_MS: i64 = 15 * 60_000;
+const LOST_STATE: Millis = Millis::from_mins(15);
 
 pub(super) struct GroupMetrics {
     pub(super) scheduled: Arc<ScheduledGroup>,
     /// When the next timestamp is due.
-    pub(super) due_ms: i64,
+    pub(super) due_at: Timestamp,
     /// When the rule group last skipped timestamps.
-    pub(super) skipped_ms: Option<i64>,
+    pub(super) skipped_at: Option<Timestamp>,
     pub(super) failing: usize,
     pub(super) seconds: f32,
 }
 
 pub(super) struct ExaminationMetrics {
-    /// The end of the latest step that was examined, or 0 before the first.
-    pub(super) examined_ms: i64,
+    /// The end of the latest step that was examined, or the epoch before the first.
+    pub(super) examined_to: Timestamp,
     pub(super) ongoing: usize,
     pub(super) bytes: usize,
 }
@@ -87,25 +88,25 @@ impl RuleMetrics {
 
     /// The time at which the next evaluations of half of the rule groups were or will be due. Those
     /// that wait for others do not count, or one slow rule group could make most of them late.
-    pub(super) fn median_due_ms(&self) -> Option<i64> {
+    pub(super) fn median_due_at(&self) -> Option<Timestamp> {
         let groups = self.groups.lock();
         let independent = groups.values().filter(|group| group.scheduled.inputs.is_empty());
-        let mut due_ms: Vec<_> = independent.map(|group| group.due_ms).collect();
-        due_ms.sort_unstable();
-        due_ms.get(due_ms.len().saturating_sub(1) / 2).copied()
+        let mut due_at: Vec<_> = independent.map(|group| group.due_at).collect();
+        due_at.sort_unstable();
+        due_at.get(due_at.len().saturating_sub(1) / 2).copied()
     }
 
-    pub fn collect(&self, now_ms: i64) -> Vec<Metric> {
+    pub fn collect(&self, now: Timestamp) -> Vec<Metric> {
         let mut metrics = self.read(&[]);
         metrics.push(SEARCH_SECONDS.with_value(&[], self.examination_ms.get() as f64 / 1000.0));
         metrics.extend(
-            self.targets.lock().iter().flat_map(|(name, target)| target.collect(name, now_ms)),
+            self.targets.lock().iter().flat_map(|(name, target)| target.collect(name, now)),
         );
         let mut unreadable = self.unreadable.lock().clone();
         let lost_states = self.lost_states.lock().clone().into_iter();
         unreadable.extend(
             lost_states
-                .filter(|(_, at_ms)| now_ms - at_ms < LOST_STATE_MS)
+                .filter(|(_, lost_at)| now - *lost_at < LOST_STATE)
                 .map(|(tenant, _)| tenant),
         );
         unreadable.sort();
@@ -114,27 +115,27 @@ impl RuleMetrics {
                 .chunk_by(PartialEq::eq)
                 .map(|entries| UNREADABLE.with_value(&[entries[0].as_str()], entries.len() as f64)),
         );
-        for GroupMetrics { scheduled, due_ms, failing, seconds, .. } in self.groups.lock().values()
+        for GroupMetrics { scheduled, due_at, failing, seconds, .. } in self.groups.lock().values()
         {
             let ScheduledGroup { tenant, file, group, .. } = &**scheduled;
             let labels = &[tenant.as_str(), file, &group.name];
-            let behind = (now_ms - due_ms).max(0) as f64 / 1000.0;
+            let behind = (now - *due_at).max(Millis::ZERO).as_secs_f64();
             metrics.extend([
                 FAILING.with_value(labels, *failing as f64),
                 LAG.with_value(labels, behind),
                 LAST_DURATION.with_value(labels, f64::from(*seconds)),
             ]);
         }
-        for (tenant, ExaminationMetrics { examined_ms, ongoing, bytes }) in
+        for (tenant, ExaminationMetrics { examined_to, ongoing, bytes }) in
             &*self.examinations.lock()
         {
             let labels = &[tenant.as_str()];
-            let behind = (now_ms - examined_ms).max(0) as f64 / 1000.0;
+            let behind = (now - *examined_to).max(Millis::ZERO).as_secs_f64();
             metrics.extend([
                 ONGOING.with_value(labels, *ongoing as f64),
                 SEARCH_BYTES.with_value(labels, *bytes as f64),
             ]);
-            if *examined_ms > 0 {
+            if *examined_to > Timestamp::EPOCH {
                 metrics.push(SEARCH_LAG.with_value(labels, behind));
             }
         }

@@ -85,8 +85,8 @@ impl EvaluatorService {
                 sleep(LOOK_EVERY).await;
                 continue;
             }
-            rules.report.lock().due_ms.get_or_insert(rules.clock.now_ms());
-            if let Some(role) = Role::claim(cluster, rules.clock.now_ms()).await {
+            rules.report.lock().due_at.get_or_insert(rules.clock.now());
+            if let Some(role) = Role::claim(cluster, rules.clock.now()).await {
                 info!("this node evaluates the rules");
                 metrics.is_evaluator.set(1);
                 let context = Context::new(
@@ -104,10 +104,10 @@ impl EvaluatorService {
                 while cluster.leads_rule_states() && !role.has_ended() {
                     tasks.follow_catalogue();
                     sleep(LOOK_EVERY).await;
-                    let due_ms = metrics.median_due_ms();
+                    let due_at = metrics.median_due_at();
                     let problems = alertmanagers.problems();
                     let mut report = rules.report.lock();
-                    report.due_ms = due_ms;
+                    report.due_at = due_at;
                     report.notification_problems = problems;
                 }
                 info!("this node no longer evaluates the rules");

@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 
 use tributary_model::{Labels, Tenant};
+use tributary_time::{Millis, Timestamp};
 
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::evaluation::{AlertPhase, GroupState};
 
 /// The interval at which an unchanged alert is resent.
-pub(super) const RESEND_MS: i64 = 60_000;
+pub(super) const RESEND: Millis = Millis::MINUTE;
 /// An Alertmanager resolves a firing alert by itself after it has missed so many repetitions.
 const VALID_REPETITIONS: i64 = 4;
-pub(super) const VALID_MS: i64 = VALID_REPETITIONS * RESEND_MS;
+pub(super) const VALID: Millis = RESEND.saturating_mul(VALID_REPETITIONS);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Notification {
@@ -20,9 +21,9 @@ pub(super) struct Notification {
     pub(super) labels: Labels,
     pub(super) annotations: Labels,
     /// When the alert began to fire.
-    pub(super) starts_ms: i64,
+    pub(super) starts_at: Timestamp,
     /// When the alert was resolved. For a firing alert, the future time at which it expires.
-    pub(super) ends_ms: i64,
+    pub(super) ends_at: Timestamp,
     /// The query of the alert's rule.
     pub(super) query: String,
 }
@@ -32,7 +33,7 @@ pub(super) fn take_due(
     scheduled: &ScheduledGroup,
     state: &mut GroupState,
     is_tenant: impl Fn(&str) -> bool,
-    now_ms: i64,
+    now: Timestamp,
 ) -> Vec<Notification> {
     if scheduled.group.is_silent {
         return Vec::new();
@@ -43,13 +44,13 @@ pub(super) fn take_due(
     let firing: BTreeSet<_> =
         alerts.filter(|alert| alert.is_firing()).map(|alert| alert.labels.clone()).collect();
     // Evaluations are not exactly an interval apart.
-    let resend_before_ms = now_ms - RESEND_MS + group.interval_ms.min(RESEND_MS) / 2;
+    let resend_before = now - RESEND + group.interval.min(RESEND) / 2;
     for rule in &group.rules {
         for alert in state.rules.get_mut(&rule.id).into_iter().flat_map(|state| &mut state.alerts) {
-            let (starts_ms, ends_ms) = match alert.phase {
+            let (starts_at, ends_at) = match alert.phase {
                 _ if alert
-                    .sent_ms
-                    .is_some_and(|sent_ms| (resend_before_ms..=now_ms).contains(&sent_ms)) =>
+                    .sent_at
+                    .is_some_and(|sent_at| (resend_before..=now).contains(&sent_at)) =>
                 {
                     continue;
                 }
@@ -57,17 +58,17 @@ pub(super) fn take_due(
                 // Another rule has taken the alert over, and an Alertmanager knows it only by its
                 // labels.
                 AlertPhase::Resolved { .. } if firing.contains(&alert.labels) => continue,
-                AlertPhase::Firing { fired_ms } => {
-                    (fired_ms, now_ms + VALID_REPETITIONS * group.interval_ms.max(RESEND_MS))
+                AlertPhase::Firing { fired_at } => {
+                    (fired_at, now + VALID_REPETITIONS * group.interval.max(RESEND))
                 }
-                AlertPhase::Resolved { fired_ms, resolved_ms } => (fired_ms, resolved_ms),
+                AlertPhase::Resolved { fired_at, resolved_at } => (fired_at, resolved_at),
             };
-            alert.sent_ms = Some(now_ms);
+            alert.sent_at = Some(now);
             let tenant = scheduled.tenant.clone();
             let query = rule.query.clone();
             let labels = with_tenant(alert.labels.clone(), &tenant, &is_tenant);
             let annotations = alert.annotations.clone();
-            due.push(Notification { tenant, labels, annotations, starts_ms, ends_ms, query });
+            due.push(Notification { tenant, labels, annotations, starts_at, ends_at, query });
         }
     }
     due

@@ -41,13 +41,8 @@ pub(super) async fn keep_thresholds(context: Arc<Context>) -> Result<(), Deposed
 async fn update_thresholds(context: &Context, tenant: &Tenant) -> Result<(), ThresholdsError> {
     let rules = &context.rules;
     let present = context.rules.thresholds(tenant);
-    let derived = derive_thresholds(
-        &context.source,
-        tenant,
-        &rules.options.naming,
-        &present,
-        context.now_ms(),
-    );
+    let derived =
+        derive_thresholds(&context.source, tenant, &rules.options.naming, &present, context.now());
     let derived = context.watch(tenant, "default thresholds of SLOs", Box::pin(derived)).await?;
     if derived != present {
         rules.save_thresholds(tenant, &derived).await?;

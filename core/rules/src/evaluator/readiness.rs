@@ -4,20 +4,21 @@
 use std::collections::BTreeSet;
 
 use tributary_proto::EdgeId;
-use tributary_query::source::MAX_HOLD_MS;
+use tributary_query::source::MAX_HOLD;
 use tributary_query::span_series::{EdgeWatermark, Freshness};
+use tributary_time::{Millis, Timestamp};
 
 /// How long an evaluation waits at most for data that is missing.
-pub(super) const PATIENCE_MS: i64 = MAX_HOLD_MS;
+pub(super) const PATIENCE: Millis = MAX_HOLD;
 /// How long an evaluation waits for the built-in edges of cores. Queries do not wait for them at
 /// all, so they are never called late.
-const PATIENCE_WITH_CORES_MS: i64 = 20_000;
+const PATIENCE_WITH_CORES: Millis = Millis::from_secs(20);
 /// The time by which an edge has to exceed its usual lag to be overdue.
-const OVERDUE_MS: i64 = 3_000;
+const OVERDUE: Millis = Millis::from_secs(3);
 /// The time by which an edge has to exceed its usual lag to be late.
-const LATE_MS: i64 = 13_000;
+const LATE: Millis = Millis::from_secs(13);
 /// The cap on an edge's usual lag. It also applies to an edge that reports none.
-const MAX_USUAL_LAG_MS: i64 = PATIENCE_MS - LATE_MS;
+const MAX_USUAL_LAG: Millis = PATIENCE.saturating_sub(LATE);
 
 /// How far the watermark of an edge is behind the clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,8 +33,8 @@ pub(super) enum Delay {
 
 /// A timestamp that is due.
 pub(super) struct Waiting<'a> {
-    pub(super) time_ms: i64,
-    pub(super) waited_ms: i64,
+    pub(super) time: Timestamp,
+    pub(super) waited: Millis,
     /// Whether the rules read span metrics. Rules on samples do not wait for edges, since a
     /// watermark says nothing about the senders of samples.
     pub(super) reads_spans: bool,
@@ -54,11 +55,11 @@ pub(super) struct Absent {
 
 impl Delay {
     pub(super) fn for_edge(edge: &EdgeWatermark, freshness: &Freshness) -> Delay {
-        let usual_ms = edge.feed.max_lag_ms.map_or(i64::MAX, i64::from).min(MAX_USUAL_LAG_MS);
-        match freshness.read_ms.saturating_sub(edge.watermark_ms).saturating_sub(usual_ms) {
-            ..OVERDUE_MS => Delay::OnTime,
-            OVERDUE_MS..LATE_MS => Delay::Overdue,
-            LATE_MS.. => Delay::Late,
+        let usual = edge.feed.max_lag.unwrap_or(Millis::MAX).min(MAX_USUAL_LAG);
+        match freshness.read_at.saturating_since(edge.watermark).saturating_sub(usual) {
+            excess if excess < OVERDUE => Delay::OnTime,
+            excess if excess < LATE => Delay::Overdue,
+            _ => Delay::Late,
         }
     }
 }
@@ -66,16 +67,15 @@ impl Delay {
 impl Absent {
     /// Returns the data that a due timestamp lacks, or `None` while it is better to wait for it.
     pub(super) fn at(waiting: &Waiting<'_>, freshness: &Freshness) -> Option<Absent> {
-        let Waiting { time_ms, waited_ms, reads_spans, follows_downtime, is_fed_by } = *waiting;
+        let Waiting { time, waited, reads_spans, follows_downtime, is_fed_by } = *waiting;
         let mut absent = Absent { lacks_shards: !freshness.has_all_shards, ..Absent::default() };
         // A group that begins in the next window has a sample at the end of this one. So the
         // watermark must be beyond the timestamp.
-        for edge in freshness.edges.iter().filter(|edge| edge.watermark_ms <= time_ms) {
+        for edge in freshness.edges.iter().filter(|edge| edge.watermark <= time) {
             let delay = Delay::for_edge(edge, freshness);
             let is_worth_waiting = || match delay {
                 _ if !edge.is_awaited => {
-                    waited_ms.max(time_ms.saturating_sub(edge.watermark_ms))
-                        < PATIENCE_WITH_CORES_MS
+                    waited.max(time.saturating_since(edge.watermark)) < PATIENCE_WITH_CORES
                 }
                 Delay::OnTime => true,
                 Delay::Overdue => is_fed_by(edge),
@@ -91,7 +91,7 @@ impl Absent {
                 absent.not_awaited.insert(edge.edge);
             }
         }
-        (waited_ms >= PATIENCE_MS || !absent.lacks_shards).then_some(absent)
+        (waited >= PATIENCE || !absent.lacks_shards).then_some(absent)
     }
 }
 
@@ -113,20 +113,20 @@ mod tests {
     /// the edge is late then.
     fn evaluated_after(max_lag_ms: Option<u32>, reads_spans: bool, is_fed: bool) -> (i64, bool) {
         let mut feed = Feed::default();
-        feed.max_lag_ms = max_lag_ms;
+        feed.max_lag = max_lag_ms.map(|ms| Millis::from_ms(ms.into()));
         let edge = EdgeWatermark {
             edge: EdgeId([1; 16]),
             name: "far".into(),
-            watermark_ms: 0,
+            watermark: Timestamp::EPOCH,
             is_awaited: true,
             feed: feed.into(),
         };
         let evaluated = (0..).find_map(|seconds| {
-            let read_ms = 1000 * seconds;
-            let freshness = Freshness { edges: vec![edge.clone()], has_all_shards: true, read_ms };
+            let read_at = Timestamp::from_secs(seconds);
+            let freshness = Freshness { edges: vec![edge.clone()], has_all_shards: true, read_at };
             let waiting = Waiting {
-                time_ms: 0,
-                waited_ms: read_ms,
+                time: Timestamp::EPOCH,
+                waited: Millis::from_secs(seconds),
                 reads_spans,
                 follows_downtime: false,
                 is_fed_by: &|_| is_fed,

@@ -19,6 +19,7 @@ use tributary_model::{
 use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_raft::Cluster;
 use tributary_store::{DeleteCommand, DeleteId, RuleWrite, ShardCommand, TimeRange};
+use tributary_time::{Millis, Timestamp};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::evaluation::Points;
@@ -78,10 +79,10 @@ pub(super) enum WriteError {
 
 impl Role {
     /// Takes the role from any other core.
-    pub(super) async fn claim(cluster: &Cluster, now_ms: i64) -> Option<Role> {
+    pub(super) async fn claim(cluster: &Cluster, now: Timestamp) -> Option<Role> {
         // Epochs follow the clock, since shards that were restored from a backup know those of
         // another cluster.
-        let epoch = (cluster.rule_states().evaluator.epoch + 1).max(now_ms.unsigned_abs());
+        let epoch = (cluster.rule_states().evaluator.epoch + 1).max(now.as_ms().unsigned_abs());
         let evaluator = Evaluator { core: cluster.id(), epoch };
         cluster.change_rule_states(&RuleChange::Claim(evaluator)).await.ok()?;
         // The evaluator deletes the states of rule groups that it does not know, so it needs the
@@ -149,7 +150,7 @@ impl Role {
         &self,
         tenant: &Tenant,
         series: impl Iterator<Item = (&'a Labels, &'a Points)>,
-        after_ms: i64,
+        after: Timestamp,
         linger: Duration,
     ) -> Result<Result<(), WriteError>, Deposed> {
         let mut samples = RequestSamplesBuilder::new(tenant);
@@ -157,8 +158,8 @@ impl Role {
         let mut refused = Ok(());
         for (labels, points) in series {
             let points: Vec<Point> = points
-                .range(after_ms.saturating_add(1)..)
-                .map(|(time_ms, value)| (*time_ms, value.clone()))
+                .range(after.saturating_add(Millis::ONE)..)
+                .map(|(time, value)| (*time, value.clone()))
                 .collect();
             let largest = points.iter().map(|(_, value)| value.heap_bytes()).max().unwrap_or(0);
             let fits = |_, _: &[(&str, &str)], bytes| {
@@ -210,11 +211,11 @@ impl Role {
         tenant: &Tenant,
         ids: &[SeriesId],
         range: TimeRange,
-        now_ms: i64,
+        now: Timestamp,
     ) -> Result<Result<(), WriteError>, Deposed> {
         let shards = self.0.cluster.store().shards();
         let id = DeleteId(xxh3_128(
-            format!("{} {now_ms} {range:?} {ids:?}", self.0.evaluator.epoch).as_bytes(),
+            format!("{} {} {range:?} {ids:?}", self.0.evaluator.epoch, now.as_ms()).as_bytes(),
         ));
         let delete_in_shard = |shard| {
             let series: Vec<_> =

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use tributary_model::Labels;
+use tributary_time::{Millis, Timestamp};
 
 use super::notification::Notification;
 use crate::cluster::takeover::Takeover;
 
 /// How long a resolved alert is remembered. The evaluator repeats it for less time.
-const REMEMBERED_MS: i64 = 20 * 60_000;
+const REMEMBERED: Millis = Millis::from_mins(20);
 
 /// The latest notification of each alert, by its labels.
 #[derive(Default)]
@@ -32,15 +33,15 @@ impl Standby {
     pub(super) fn take_due(
         &mut self,
         takeover: Takeover,
-        now_ms: i64,
+        now: Timestamp,
     ) -> Vec<(Notification, bool)> {
         self.0.retain(|_, known| {
-            known.was_firing == Some(true) || known.latest.ends_ms > now_ms - REMEMBERED_MS
+            known.was_firing == Some(true) || known.latest.ends_at > now - REMEMBERED
         });
         let mut due = Vec::new();
         for Known { latest, is_new, was_firing } in self.0.values_mut() {
-            if *was_firing == Some(true) || takeover.includes(latest.starts_ms, latest.ends_ms) {
-                let is_firing = latest.ends_ms > now_ms;
+            if *was_firing == Some(true) || takeover.includes(latest.starts_at, latest.ends_at) {
+                let is_firing = latest.ends_at > now;
                 let has_changed = was_firing.replace(is_firing) != Some(is_firing);
                 if std::mem::take(is_new) || has_changed {
                     due.push((latest.clone(), has_changed));
@@ -58,18 +59,20 @@ mod tests {
     #[test]
     fn alerts_of_the_outage_are_passed_on_until_they_end_and_no_others() {
         let mut standby = Standby::default();
+        let at = Timestamp::from_ms;
         let mut step = |now_ms, (from_ms, until_ms), alerts: &[(&str, i64, i64)]| {
             for &(name, starts_ms, ends_ms) in alerts {
                 standby.add(Notification {
                     tenant: Default::default(),
                     labels: Labels::from_pairs([("alertname", name)]),
                     annotations: Labels::default(),
-                    starts_ms,
-                    ends_ms,
+                    starts_at: at(starts_ms),
+                    ends_at: at(ends_ms),
                     query: name.into(),
                 });
             }
-            let due = standby.take_due(Takeover { from_ms, until_ms }, now_ms).into_iter();
+            let takeover = Takeover { from: at(from_ms), until: at(until_ms) };
+            let due = standby.take_due(takeover, at(now_ms)).into_iter();
             due.map(|(alert, has_changed)| format!("{} {has_changed}", alert.query))
                 .collect::<Vec<_>>()
         };
@@ -82,6 +85,6 @@ mod tests {
 
         // The copy is deleted while an alert fires, and runs again much later.
         assert_eq!(step(80, (80, i64::MAX), &[("lost", 80, 120)]), ["lost true"]);
-        assert_eq!(step(2 * REMEMBERED_MS, (200, 300), &[]), ["lost true"]);
+        assert_eq!(step(2 * REMEMBERED.as_ms(), (200, 300), &[]), ["lost true"]);
     }
 }

@@ -7,12 +7,12 @@ use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SourceError, SpanSource,
 };
 use tributary_query::{FineHistogram, FineHistograms, HistogramSum, Steps};
-use tributary_runtime::DAY_MS;
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
 
 use super::{FAILED, Objective, Objectives, nanoseconds};
 
-pub const PERIOD_MS: i64 = 30 * DAY_MS;
+pub const PERIOD: Millis = Millis::from_days(30);
 
 /// The requests of a service in the last 30 days, by one of its objectives. A sampled span counts
 /// for all requests that it stands for.
@@ -37,7 +37,7 @@ impl Budget {
     }
 }
 
-/// Returns the budgets of all services or of one, in the period that ends at `to_ms`, and the
+/// Returns the budgets of all services or of one, in the period that ends at `to`, and the
 /// warnings of the source. One pass over the aggregates gives all of their counts.
 pub async fn budgets(
     source: &dyn SpanSource,
@@ -45,7 +45,7 @@ pub async fn budgets(
     naming: &Naming,
     objectives: &Objectives,
     service: Option<&str>,
-    to_ms: i64,
+    to: Timestamp,
 ) -> Result<(Vec<Budget>, Vec<String>), SourceError> {
     let buckets = naming.metric(&Family::Spans, Metric::Buckets);
     let service_label = service.map(|service| (&*naming.service, service));
@@ -59,9 +59,9 @@ pub async fn budgets(
     let request = AggregateRequest {
         tenant: tenant.clone(),
         matchers,
-        steps: Steps { start: to_ms, end: to_ms, step: 1 },
-        offset: 0,
-        function: SampleFunction::Increase { range_ms: PERIOD_MS },
+        steps: Steps { start: to, end: to, step: Millis::ONE },
+        offset: Millis::ZERO,
+        function: SampleFunction::Increase { range: PERIOD },
         aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(by) }),
         only_complete: false,
     };
@@ -80,9 +80,9 @@ pub async fn budgets(
     for (service, Requests { latencies, failed, seen }) in services {
         let histogram = latencies.histogram();
         for objective in objectives.for_service(service) {
-            let (bad, bad_range) = match objective.within_ms {
+            let (bad, bad_range) = match objective.within {
                 None => (failed, [failed; 2]),
-                Some(within_ms) => count_slow(histogram, nanoseconds(within_ms), &found, naming),
+                Some(within) => count_slow(histogram, nanoseconds(within), &found, naming),
             };
             let requests = histogram.calls();
             let service = service.into();

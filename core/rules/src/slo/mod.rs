@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use thiserror::Error;
-use tributary_runtime::DAY_MS;
+use tributary_time::Millis;
 
-pub use self::budget::{Budget, PERIOD_MS, budgets};
+pub use self::budget::{Budget, PERIOD, budgets};
 pub(crate) use self::rules::{
     SILENT_GROUP, THRESHOLD_METRIC, is_recorded, rule_file, sharing_windows,
 };
@@ -24,7 +24,7 @@ use crate::duration::{DurationError, parse_duration};
 
 const FAILED: &str = "STATUS_CODE_ERROR";
 /// The threshold of a latency objective, unless one is given or derived.
-const USUAL_WITHIN_MS: i64 = 1000;
+const USUAL_WITHIN: Millis = Millis::SECOND;
 
 /// The objectives of a tenant's services.
 #[derive(Clone, Debug, Default)]
@@ -41,9 +41,9 @@ pub struct Objectives {
 struct ServiceTargets {
     availability: Option<f64>,
     latency: Option<f64>,
-    within_ms: Option<i64>,
+    within: Option<Millis>,
     /// How long the service may be without requests.
-    silent_for_ms: Option<i64>,
+    silent_for: Option<Millis>,
     notify: bool,
 }
 
@@ -52,7 +52,7 @@ pub struct Objective {
     /// The share of good requests, in percent.
     pub target: f64,
     /// The time within which a good request ends. `None` for availability.
-    pub within_ms: Option<i64>,
+    pub within: Option<Millis>,
     /// Whether this is a latency objective without a configured threshold, so that the service's
     /// history decides.
     pub is_default: bool,
@@ -94,8 +94,8 @@ impl Default for ServiceTargets {
         ServiceTargets {
             availability: Some(99.9),
             latency: Some(99.0),
-            within_ms: None,
-            silent_for_ms: None,
+            within: None,
+            silent_for: None,
             notify: false,
         }
     }
@@ -159,35 +159,29 @@ impl ServiceTargets {
                 .map(Some)
                 .map_err(|mistake| InvalidObjectives::Duration { field, mistake }),
         };
-        let silent_for_ms = duration("silent_for", &fields.silent_for, self.silent_for_ms)?;
-        if silent_for_ms.is_some_and(|ms| !(60_000..=DAY_MS / 2).contains(&ms)) {
+        let silent_for = duration("silent_for", &fields.silent_for, self.silent_for)?;
+        if silent_for.is_some_and(|given| !(Millis::MINUTE..=Millis::DAY / 2).contains(&given)) {
             return Err(InvalidObjectives::SilentForOutOfRange);
         }
         Ok(ServiceTargets {
             availability: target("availability", &fields.availability, self.availability)?,
             latency: target("latency", &fields.latency, self.latency)?,
-            within_ms: duration("within", &fields.within, self.within_ms)?,
-            silent_for_ms,
+            within: duration("within", &fields.within, self.within)?,
+            silent_for,
             notify: fields.notify.unwrap_or(self.notify),
         })
     }
 
-    /// Lists the objectives that are switched on. `derived_ms` is the latency threshold that the
+    /// Lists the objectives that are switched on. `derived` is the latency threshold that the
     /// service's history suggests. It applies if none is configured.
-    fn objectives(&self, derived_ms: Option<i64>) -> Vec<Objective> {
-        let objective = |(target, within_ms): (Option<f64>, Option<i64>)| {
-            let is_default = within_ms.is_some() && self.within_ms.is_none();
-            let is_derived = is_default && within_ms > Some(USUAL_WITHIN_MS);
-            Some(Objective {
-                target: target?,
-                within_ms,
-                is_default,
-                is_derived,
-                notify: self.notify,
-            })
+    fn objectives(&self, derived: Option<Millis>) -> Vec<Objective> {
+        let objective = |(target, within): (Option<f64>, Option<Millis>)| {
+            let is_default = within.is_some() && self.within.is_none();
+            let is_derived = is_default && within > Some(USUAL_WITHIN);
+            Some(Objective { target: target?, within, is_default, is_derived, notify: self.notify })
         };
-        let within_ms = self.within_ms.or(derived_ms).unwrap_or(USUAL_WITHIN_MS);
-        [(self.availability, None), (self.latency, Some(within_ms))]
+        let within = self.within.or(derived).unwrap_or(USUAL_WITHIN);
+        [(self.availability, None), (self.latency, Some(within))]
             .into_iter()
             .filter_map(objective)
             .collect()
@@ -197,7 +191,7 @@ impl ServiceTargets {
 impl Objective {
     /// The value of the label `slo`.
     pub fn name(&self) -> &'static str {
-        if self.within_ms.is_some() { "latency" } else { "availability" }
+        if self.within.is_some() { "latency" } else { "availability" }
     }
 
     /// The share of requests that may be bad.
@@ -207,8 +201,8 @@ impl Objective {
     }
 }
 
-fn nanoseconds(ms: i64) -> u64 {
-    ms.unsigned_abs().saturating_mul(1_000_000)
+fn nanoseconds(duration: Millis) -> u64 {
+    duration.as_ms().unsigned_abs().saturating_mul(1_000_000)
 }
 
 #[cfg(test)]
@@ -231,13 +225,13 @@ mod tests {
                 is_default: false,
                 is_derived: false,
                 target: 99.5,
-                within_ms: None,
+                within: None,
                 notify: true
             }]
         );
         assert_eq!(
-            ["cart", "other"].map(|service| objectives.for_service(service)[1].within_ms),
-            [Some(300), Some(1000)]
+            ["cart", "other"].map(|service| objectives.for_service(service)[1].within),
+            [Some(Millis::from_ms(300)), Some(Millis::SECOND)]
         );
         for invalid in [
             "availability: 0.999",

@@ -9,6 +9,7 @@ use tributary_query::source::{
 };
 use tributary_query::span_series::SpanSeries;
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
 
 use super::{FAILED, Objective, Objectives, ServiceTargets, nanoseconds};
 use crate::duration::{format_duration, parse_duration};
@@ -48,7 +49,7 @@ struct Class<T = Objective> {
 
 pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
     let silences = classes(objectives, naming, |targets| {
-        targets.silent_for_ms.map(|ms| (ms, targets.notify)).into_iter().collect()
+        targets.silent_for.map(|silent_for| (silent_for, targets.notify)).into_iter().collect()
     });
     let mut classes = classes(objectives, naming, |targets| targets.objectives(None));
     // Alerts belong to the position of their rule. So a derived threshold, which may appear at any
@@ -84,24 +85,24 @@ pub(crate) fn sharing_windows(
     tenant: &Tenant,
     naming: &Naming,
     group: &str,
-    time_ms: i64,
+    time: Timestamp,
 ) -> SpanSeries {
     let Some((.., windows)) = WINDOWS.iter().find(|(name, ..)| *name == group) else {
         return source;
     };
-    let ranges_ms = windows.iter().map(|window| parse_duration(window).expect("it is valid"));
+    let ranges = windows.iter().map(|window| parse_duration(window).expect("it is valid"));
     let mut labels = vec![naming.service.clone(), naming.status.clone()];
     labels.sort();
     let request = AggregateRequest {
         tenant: tenant.clone(),
         matchers: vec![Matcher::new(NESTED, MatchOp::Equal, "").expect("it is no pattern")],
-        steps: Steps { start: time_ms, end: time_ms, step: 1 },
-        offset: 0,
-        function: SampleFunction::Increase { range_ms: 0 },
+        steps: Steps { start: time, end: time, step: Millis::ONE },
+        offset: Millis::ZERO,
+        function: SampleFunction::Increase { range: Millis::ZERO },
         aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(labels) }),
         only_complete: true,
     };
-    source.sharing_ranges(request, ranges_ms.collect())
+    source.sharing_ranges(request, ranges.collect())
 }
 
 /// Whether the rules of the objectives record this metric. They read only its latest samples.
@@ -155,7 +156,7 @@ fn derived_classes(objectives: &Objectives, naming: &Naming) -> Vec<Class> {
             }
         }
     }
-    lists.sort_by_key(|(objective, ..)| objective.within_ms);
+    lists.sort_by_key(|(objective, ..)| objective.within);
     let class =
         |(objective, services, _)| Class { objective, matcher: matcher(naming, "=~", services) };
     lists.into_iter().map(class).collect()
@@ -174,9 +175,9 @@ fn matcher<'a>(
 /// The end of an expression, which leaves out the services that have another default threshold, or
 /// none yet. Otherwise a service that always waits for a model would alert in its first minutes.
 fn only_with_threshold(objective: &Objective, naming: &Naming) -> String {
-    match objective.within_ms {
-        Some(within_ms) if objective.is_default && !objective.is_derived => {
-            format!(" and on ({}) {THRESHOLD_METRIC} == {}", naming.service, within_ms / 1000)
+    match objective.within {
+        Some(within) if objective.is_default && !objective.is_derived => {
+            format!(" and on ({}) {THRESHOLD_METRIC} == {}", naming.service, within.as_secs())
         }
         _ => String::new(),
     }
@@ -201,14 +202,14 @@ fn recording_rules(classes: &[Class], naming: &Naming, window: &str) -> Vec<Valu
     }
     for Class { objective, matcher } in classes {
         let sum = |more: &str| format!("sum by ({service}) ({requests}{{{matcher}{more}}})");
-        let expr = match objective.within_ms {
+        let expr = match objective.within {
             None => {
                 let failed = sum(&format!(r#", {status}="{FAILED}""#));
                 let total = sum("");
                 format!("({failed} or 0 * {total}) / ({total} > 0)")
             }
-            Some(within_ms) => {
-                let within = naming.le(Some(nanoseconds(within_ms)));
+            Some(within) => {
+                let within = naming.le(Some(nanoseconds(within)));
                 let buckets = format!(r#"{latency}_bucket{{{NESTED}="", {matcher}}}"#);
                 // The comparison drops the NaN of a service without requests.
                 format!(
@@ -233,7 +234,7 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
             |matcher: &str| format!("sum by ({service}) (slo:seen_spans:increase{long}{matcher})");
         let long = ratio(long);
         let short = ratio(short);
-        let bad = match objective.within_ms {
+        let bad = match objective.within {
             None => seen(&format!(r#"{{{}="{FAILED}"}}"#, naming.status)),
             Some(_) => format!("{long} * on ({service}) {}", seen("")),
         };
@@ -243,9 +244,9 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
             only_with_threshold(objective, naming)
         )
     };
-    let bad = objective.within_ms.map_or("fail".into(), |within_ms| {
-        format!("take longer than {}", format_duration(within_ms))
-    });
+    let bad = objective
+        .within
+        .map_or("fail".into(), |within| format!("take longer than {}", format_duration(within)));
     let derived = if objective.is_derived {
         " That threshold is derived from the service's last seven days."
     } else {
@@ -274,9 +275,9 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
 
 /// The alerting rule for services without requests. It fires for up to a week after a service's
 /// last request.
-fn silence_alert(silent_for_ms: i64, matcher: &str, naming: &Naming) -> Value {
+fn silence_alert(silent_for: Millis, matcher: &str, naming: &Naming) -> Value {
     let Naming { calls, service, .. } = naming;
-    let silent_for = format_duration(silent_for_ms);
+    let silent_for = format_duration(silent_for);
     let has_requests = |range: &str| {
         format!(r#"sum by ({service}) (rate({calls}{{{NESTED}="", {matcher}}}[{range}])) > 0"#)
     };

@@ -10,18 +10,18 @@ use tributary_query::source::{
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Statistic, Steps};
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
 
-use super::USUAL_WITHIN_MS;
+use super::USUAL_WITHIN;
 
-/// The thresholds of all services whose history has been examined, in milliseconds.
-pub(crate) type Thresholds = BTreeMap<String, i64>;
+/// The thresholds of all services whose history has been examined.
+pub(crate) type Thresholds = BTreeMap<String, Millis>;
 
-const HOUR_MS: i64 = 3_600_000;
 const HISTORY_HOURS: i64 = 7 * 24;
 /// A service with fewer hours of history is judged by shorter steps, since one incident may touch
 /// most of its hours.
 const YOUNG_HOURS: i64 = 6;
-const SHORT_STEP_MS: i64 = 300_000;
+const SHORT_STEP: Millis = Millis::from_mins(5);
 /// The thresholds to choose from, in seconds. Each one that is in use takes nine rules.
 const CHOICES_S: [i64; 10] = [1, 2, 5, 10, 20, 60, 120, 300, 900, 3600];
 /// A threshold is at least this many times the usual p99.
@@ -36,17 +36,17 @@ pub(crate) async fn derive_thresholds(
     tenant: &Tenant,
     naming: &Naming,
     present: &Thresholds,
-    now_ms: i64,
+    now: Timestamp,
 ) -> Result<Thresholds, SourceError> {
-    let mut history = History { source, tenant, naming, now_ms, lacks_data: false };
-    let mut p99s_ms = history.p99s_ms(None, HOUR_MS, HISTORY_HOURS).await?;
+    let mut history = History { source, tenant, naming, now, lacks_data: false };
+    let mut p99s_ms = history.p99s_ms(None, Millis::HOUR, HISTORY_HOURS).await?;
     let is_young = |hours: &[f64]| (1..YOUNG_HOURS as usize).contains(&hours.len());
     let young = p99s_ms.iter().filter(|(_, hours)| is_young(hours));
     let young: Vec<_> = young.map(|(service, _)| regex::escape(service)).collect();
     if !young.is_empty() {
         // If the names are too many for a matcher, all services are read.
         let matcher = Matcher::new(&naming.service, MatchOp::Regex, young.join("|")).ok();
-        let recent = history.p99s_ms(matcher, SHORT_STEP_MS, YOUNG_HOURS).await?;
+        let recent = history.p99s_ms(matcher, SHORT_STEP, YOUNG_HOURS).await?;
         for (service, steps) in recent.into_iter().filter(|(_, steps)| !steps.is_empty()) {
             if let Some(hours) = p99s_ms.get_mut(&service).filter(|hours| is_young(hours)) {
                 *hours = steps;
@@ -56,8 +56,8 @@ pub(crate) async fn derive_thresholds(
     let mut thresholds: Thresholds = p99s_ms
         .into_iter()
         .filter_map(|(service, p99s_ms)| {
-            let threshold_ms = threshold_ms(p99s_ms, present.get(&service).copied())?;
-            Some((service, threshold_ms))
+            let threshold = threshold(p99s_ms, present.get(&service).copied())?;
+            Some((service, threshold))
         })
         .collect();
     if history.lacks_data {
@@ -77,7 +77,7 @@ struct History<'a> {
     source: &'a SpanSeries,
     tenant: &'a Tenant,
     naming: &'a Naming,
-    now_ms: i64,
+    now: Timestamp,
     /// Whether an edge or a shard was missing in a read.
     lacks_data: bool,
 }
@@ -88,7 +88,7 @@ impl History<'_> {
     async fn p99s_ms(
         &mut self,
         services: Option<Matcher>,
-        step_ms: i64,
+        step: Millis,
         hours: i64,
     ) -> Result<BTreeMap<String, Vec<f64>>, SourceError> {
         let naming = self.naming;
@@ -96,13 +96,13 @@ impl History<'_> {
         let matchers = [(METRIC_NAME, &*buckets), (NESTED, "")].map(|(name, value)| {
             Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern")
         });
-        let end = (self.now_ms / step_ms + 1) * step_ms;
+        let end = self.now.floor(step) + step;
         let request = AggregateRequest {
             tenant: self.tenant.clone(),
             matchers: matchers.into_iter().chain(services).collect(),
-            steps: Steps { start: end - hours * HOUR_MS, end, step: step_ms },
-            offset: 0,
-            function: SampleFunction::Increase { range_ms: step_ms },
+            steps: Steps { start: end - hours * Millis::HOUR, end, step },
+            offset: Millis::ZERO,
+            function: SampleFunction::Increase { range: step },
             aggregation: Some(Aggregation {
                 op: AggregateOp::Sum,
                 grouping: Grouping::By(vec![naming.service.clone()]),
@@ -112,7 +112,7 @@ impl History<'_> {
         let found = self.source.statistic(&request, Statistic::Quantile(0.99)).await?;
         self.lacks_data |= found.as_ref().is_none_or(|found| !found.warnings.is_empty());
         let Some(found) = found else { return Ok(BTreeMap::new()) };
-        let steps = (hours * HOUR_MS / step_ms + 1) as usize;
+        let steps = (hours * Millis::HOUR / step + 1) as usize;
         let rows = found.values.chunks(steps).zip(found.present.chunks(steps));
         let unit_ms = naming.unit_ns as f64 / 1e6;
         let mut by_service = BTreeMap::new();
@@ -128,17 +128,20 @@ impl History<'_> {
 
 /// Chooses a service's threshold from its p99 in each step. The usual p99 is their median, so an
 /// incident does not become normal unless it lasts for half of the history. `None` without steps.
-fn threshold_ms(mut p99s_ms: Vec<f64>, present_ms: Option<i64>) -> Option<i64> {
+fn threshold(mut p99s_ms: Vec<f64>, present: Option<Millis>) -> Option<Millis> {
     p99s_ms.sort_by(f64::total_cmp);
     let usual_ms = p99s_ms[p99s_ms.len().checked_sub(1)? / 2];
     // A change restarts the alerts of the objective, so the present threshold stays while it is met
     // and not far too high.
-    let present_ms = present_ms.unwrap_or(USUAL_WITHIN_MS);
-    if (usual_ms..6.0 * usual_ms).contains(&(present_ms as f64)) {
-        return Some(present_ms);
+    let present = present.unwrap_or(USUAL_WITHIN);
+    if (usual_ms..6.0 * usual_ms).contains(&(present.as_ms() as f64)) {
+        return Some(present);
     }
-    let mut choices_ms = CHOICES_S.into_iter().map(|seconds| seconds * 1000);
-    choices_ms.clone().find(|ms| *ms as f64 >= MARGIN * usual_ms).or(choices_ms.next_back())
+    let mut choices = CHOICES_S.into_iter().map(Millis::from_secs);
+    choices
+        .clone()
+        .find(|choice| choice.as_ms() as f64 >= MARGIN * usual_ms)
+        .or(choices.next_back())
 }
 
 #[cfg(test)]
@@ -156,7 +159,8 @@ mod tests {
             (&[61_000.0], Some(60_000), Some(120_000)),
             (&[3_000.0], Some(60_000), Some(5_000)),
         ] {
-            assert_eq!(threshold_ms(p99s_ms.into(), present_ms), expected, "{p99s_ms:?}");
+            let found = threshold(p99s_ms.into(), present_ms.map(Millis::from_ms));
+            assert_eq!(found.map(Millis::as_ms), expected, "{p99s_ms:?}");
         }
     }
 }

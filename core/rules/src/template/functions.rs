@@ -58,7 +58,7 @@ const FUNCTIONS: &[(&str, Function)] = &[
     ("parseDuration", |arguments| {
         let [input] = texts("parseDuration", arguments)?;
         let (sign, input) = input.strip_prefix('-').map_or((1.0, input), |rest| (-1.0, rest));
-        Ok(Value::Float(sign * parse_duration(input).map_err(fail)? as f64 / 1000.0))
+        Ok(Value::Float(sign * parse_duration(input).map_err(fail)?.as_secs_f64()))
     }),
     ("safeHtml", |arguments| map_text("safeHtml", arguments, str::to_owned)),
     ("title", |arguments| map_text("title", arguments, title)),

@@ -23,6 +23,7 @@ use gotmpl::parse::Node;
 use parking_lot::Mutex;
 use tributary_model::{Labels, Limit};
 use tributary_query::Sample;
+use tributary_time::Timestamp;
 
 pub use self::error::{ExpansionError, InvalidTemplate};
 pub(crate) use self::humanize::scientific;
@@ -57,7 +58,7 @@ pub struct External {
 pub(crate) struct Scope<'a> {
     pub(crate) sample: &'a Sample,
     pub(crate) external: &'a External,
-    pub(crate) now_ms: i64,
+    pub(crate) now: Timestamp,
 }
 
 /// The query results and the work counter that the templates of all alerts of a rule share at one
@@ -108,7 +109,9 @@ impl Template {
         let mut answers = Answers::default();
         let mut queries = 0;
         loop {
-            match self.expand(&Scope { sample, external: &external, now_ms: 0 }, &answers) {
+            match self
+                .expand(&Scope { sample, external: &external, now: Timestamp::EPOCH }, &answers)
+            {
                 Expansion::Text(text) => return Ok(text),
                 Expansion::Failed(error) => return Err(error),
                 Expansion::NeedsQuery(query) => {
@@ -177,7 +180,7 @@ fn bind(
     answers: Answers,
     needed: Arc<Mutex<Option<String>>>,
 ) -> gotmpl::Template {
-    let now = Value::Float(scope.now_ms as f64 / 1000.0);
+    let now = Value::Float(scope.now.as_secs_f64());
     let url = text(&scope.external.url);
     let after_scheme = scope.external.url.split_once("://").unwrap_or_default().1;
     let path = text(after_scheme.find('/').map_or("", |at| &after_scheme[at..]));
@@ -226,10 +229,11 @@ mod tests {
 
     fn expand(text: &str) -> Expansion {
         let labels = Labels::from_pairs([("instance", "db.example.org:9100"), ("job", "node")]);
-        let sample = Sample::float(labels, 0, 1_234_567.0);
+        let sample = Sample::float(labels, Timestamp::EPOCH, 1_234_567.0);
         let external =
             External { url: "https://example.org/metrics".into(), ..External::default() };
-        let scope = Scope { sample: &sample, external: &external, now_ms: 86_400_500 };
+        let scope =
+            Scope { sample: &sample, external: &external, now: Timestamp::from_ms(86_400_500) };
         let mut answers = Answers::default();
         answers.insert("up".into(), Ok(vec![sample.clone()]));
         Template::parse(text).expect(text).expand(&scope, &answers)

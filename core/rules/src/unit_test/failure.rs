@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use thiserror::Error;
+use tributary_time::Millis;
 
 use crate::duration::format_duration;
 use crate::evaluation::EvaluationError;
@@ -14,8 +15,8 @@ pub(super) enum TestFailure {
     Notation(String),
     #[error("start_timestamp: {0:?} is no time")]
     StartTimestamp(String),
-    #[error("the rule {rule} fails at {}: {error}", format_duration(*.at_ms))]
-    Rule { rule: String, at_ms: i64, error: String },
+    #[error("the rule {rule} fails at {}: {error}", format_duration(*.elapsed))]
+    Rule { rule: String, elapsed: Millis, error: String },
     #[error(transparent)]
     Query(#[from] EvaluationError),
     /// The alerts or samples that were found differ from the expected ones. Each is given as a line

@@ -5,7 +5,6 @@ mod failure;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use serde::Deserialize;
 use time::OffsetDateTime;
@@ -13,6 +12,7 @@ use time::format_description::well_known::Rfc3339;
 use tokio::time::Instant;
 use tributary_model::{Labels, NativeHistogram, SampleValue, Tenant};
 use tributary_query::{Engine, notation};
+use tributary_time::{Millis, Timestamp};
 
 use self::failure::TestFailure;
 use crate::definition::{ALERT_NAME, RuleGroup, YamlError, read_yaml};
@@ -25,7 +25,7 @@ use crate::template::External;
 pub struct TestFile {
     /// The patterns of the rule files to test, relative to the folder of the test file.
     pub rule_files: Vec<String>,
-    evaluation_interval: Option<Millis>,
+    evaluation_interval: Option<WrittenDuration>,
     group_eval_order: Vec<String>,
     /// Accepted for compatibility and ignored: values may always differ in their last digits.
     #[serde(rename = "fuzzy_compare")]
@@ -37,7 +37,7 @@ pub struct TestFile {
 #[serde(default, deny_unknown_fields)]
 struct Test {
     name: String,
-    interval: Option<Millis>,
+    interval: Option<WrittenDuration>,
     start_timestamp: Option<String>,
     input_series: Vec<InputSeries>,
     alert_rule_test: Vec<AlertCase>,
@@ -57,7 +57,7 @@ struct InputSeries {
 #[serde(deny_unknown_fields)]
 struct AlertCase {
     #[serde(default)]
-    eval_time: Millis,
+    eval_time: WrittenDuration,
     alertname: String,
     exp_alerts: Option<Vec<ExpectedAlert>>,
 }
@@ -73,7 +73,7 @@ struct ExpectedAlert {
 #[serde(deny_unknown_fields)]
 struct QueryCase {
     #[serde(default)]
-    eval_time: Millis,
+    eval_time: WrittenDuration,
     expr: String,
     exp_samples: Option<Vec<ExpectedSample>>,
 }
@@ -97,15 +97,16 @@ impl ExpectedSample {
     }
 }
 
+/// A duration that the file gives as text, such as `1h30m`.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(try_from = "String")]
-struct Millis(i64);
+struct WrittenDuration(Millis);
 
-impl TryFrom<String> for Millis {
+impl TryFrom<String> for WrittenDuration {
     type Error = DurationError;
 
     fn try_from(text: String) -> Result<Self, DurationError> {
-        parse_duration(&text).map(Millis)
+        parse_duration(&text).map(WrittenDuration)
     }
 }
 
@@ -125,12 +126,12 @@ impl TestFile {
         groups.sort_by_key(|group| {
             self.group_eval_order.iter().position(|name| *name == group.name).unwrap_or(0)
         });
-        let interval_ms = self
+        let interval = self
             .evaluation_interval
             .map(|interval| interval.0)
-            .filter(|ms| *ms > 0)
-            .unwrap_or(60_000);
-        let subquery_step = Duration::from_millis(interval_ms as u64);
+            .filter(|interval| *interval > Millis::ZERO)
+            .unwrap_or(Millis::MINUTE);
+        let subquery_step = interval.to_duration();
         let querier = Querier {
             engine: Engine::new(tributary_query::Options { subquery_step, ..Default::default() }),
             tenant: Tenant::default(),
@@ -148,7 +149,7 @@ impl TestFile {
             let name =
                 if test.name.is_empty() { format!("test {number}") } else { test.name.clone() };
             let failures = test
-                .run(&groups, interval_ms, &querier)
+                .run(&groups, interval, &querier)
                 .await
                 .unwrap_or_else(|error| vec![error.to_string()]);
             outcomes.push(TestOutcome { name, failures });
@@ -162,29 +163,24 @@ impl Test {
     async fn run(
         &self,
         groups: &[RuleGroup],
-        interval_ms: i64,
+        interval: Millis,
         querier: &Querier,
     ) -> Result<Vec<String>, TestFailure> {
-        let start_ms = self.start_ms()?;
+        let start = self.start()?;
         let mut failures = Vec::new();
-        let mut data =
-            self.input(start_ms, self.interval.map_or(interval_ms, |interval| interval.0))?;
+        let mut data = self.input(start, self.interval.map_or(interval, |interval| interval.0))?;
         let external =
             External { url: self.external_url.clone(), labels: self.external_labels.clone() };
         let mut evaluations: Vec<_> = groups.iter().map(|_| GroupEvaluation::default()).collect();
         let alert_times = self.alert_rule_test.iter().map(|case| case.eval_time.0);
-        let last_ms =
+        let last =
             alert_times.chain(self.promql_expr_test.iter().map(|case| case.eval_time.0)).max();
-        for at_ms in (0..=last_ms.unwrap_or(0)).step_by(interval_ms as usize) {
+        let last_ms = last.unwrap_or(Millis::ZERO).as_ms();
+        for elapsed in (0..=last_ms).step_by(interval.as_ms() as usize).map(Millis::from_ms) {
             for (group, evaluation) in groups.iter().zip(&mut evaluations) {
-                let time_ms = start_ms + at_ms - group.query_offset_ms;
-                let inputs = Inputs {
-                    group,
-                    time_ms,
-                    querier,
-                    external: &external,
-                    missing: &BTreeMap::new(),
-                };
+                let time = start + elapsed - group.query_offset;
+                let inputs =
+                    Inputs { group, time, querier, external: &external, missing: &BTreeMap::new() };
                 evaluation.evaluate(&inputs, &mut data).await;
                 for rule in &group.rules {
                     if let Some(error) =
@@ -192,7 +188,7 @@ impl Test {
                     {
                         return Err(TestFailure::Rule {
                             rule: rule.name.clone(),
-                            at_ms,
+                            elapsed,
                             error: error.clone(),
                         });
                     }
@@ -201,7 +197,7 @@ impl Test {
             let due = self
                 .alert_rule_test
                 .iter()
-                .filter(|case| (at_ms..at_ms + interval_ms).contains(&case.eval_time.0));
+                .filter(|case| (elapsed..elapsed + interval).contains(&case.eval_time.0));
             for case in due {
                 if let Err(failure) = case.check(&evaluations) {
                     let time = format_duration(case.eval_time.0);
@@ -210,7 +206,7 @@ impl Test {
             }
         }
         for case in &self.promql_expr_test {
-            let checked = case.check(querier, &data, start_ms).await;
+            let checked = case.check(querier, &data, start).await;
             let time = format_duration(case.eval_time.0);
             if let Err(failure) = checked {
                 failures.push(format!("the query {} at {time}: {failure}", case.expr.trim()));
@@ -219,27 +215,27 @@ impl Test {
         Ok(failures)
     }
 
-    fn start_ms(&self) -> Result<i64, TestFailure> {
-        let Some(text) = &self.start_timestamp else { return Ok(0) };
+    fn start(&self) -> Result<Timestamp, TestFailure> {
+        let Some(text) = &self.start_timestamp else { return Ok(Timestamp::EPOCH) };
         if let Ok(seconds) = text.parse::<f64>()
             && seconds.abs() < 1e10
         {
-            return Ok((seconds * 1000.0) as i64);
+            return Ok(Timestamp::from_ms((seconds * 1000.0) as i64));
         }
         let date = OffsetDateTime::parse(text, &Rfc3339)
             .map_err(|_| TestFailure::StartTimestamp(text.clone()))?;
-        Ok((date.unix_timestamp_nanos() / 1_000_000) as i64)
+        Ok(Timestamp::from_ms((date.unix_timestamp_nanos() / 1_000_000) as i64))
     }
 
-    fn input(&self, start_ms: i64, interval_ms: i64) -> Result<Results, TestFailure> {
+    fn input(&self, start: Timestamp, interval: Millis) -> Result<Results, TestFailure> {
         let mut data = Results::default();
         for input in &self.input_series {
             let labels = notation::labels(&input.series).map_err(TestFailure::Notation)?;
             let values = notation::values(&input.values).map_err(TestFailure::Notation)?;
             for (step, value) in (0..).zip(values) {
-                let time_ms = start_ms.saturating_add(interval_ms.saturating_mul(step));
+                let time = start.saturating_add(interval.saturating_mul(step));
                 if let Some(value) = value {
-                    data.add(&labels, time_ms, value);
+                    data.add(&labels, time, value);
                 }
             }
         }
@@ -276,9 +272,9 @@ impl QueryCase {
         &self,
         querier: &Querier,
         data: &Results,
-        start_ms: i64,
+        start: Timestamp,
     ) -> Result<(), TestFailure> {
-        let found = querier.instant(data, &self.expr, start_ms + self.eval_time.0).await?;
+        let found = querier.instant(data, &self.expr, start + self.eval_time.0).await?;
         let found: BTreeMap<_, _> =
             found.iter().map(|sample| (sample.labels.clone(), sample.stored_value())).collect();
         let expected = self.exp_samples.iter().flatten().map(ExpectedSample::parse);

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use tributary_incidents::Incident;
 use tributary_model::Tenant;
 use tributary_rules::Author;
+use tributary_time::Timestamp;
 
 use crate::world::{Spans, World, seconds};
 
@@ -134,7 +135,7 @@ async fn a_silent_edge_is_missing_data_and_a_silent_service_is_an_incident() {
                 assert_eq!(times(&world), if is_edge_silent { vec![] } else { vec![(60, None)] });
             }
         }
-        let always = tributary_incidents::Period { start_ms: 0, end_ms: i64::MAX };
+        let always = tributary_incidents::Period { start: Timestamp::EPOCH, end: Timestamp::MAX };
         let examination = world.core.rules.progress(&Tenant::default()).examination(always);
         assert_eq!(examination.missing_data.len(), usize::from(is_edge_silent));
         assert_eq!(incidents(&world).len(), usize::from(!is_edge_silent));
@@ -164,9 +165,9 @@ async fn only_late_spans_change_the_revision_of_the_history_and_they_are_examine
     let with_history = revision(&world);
     run(&mut world, 10..=300, &never).await;
     assert_eq!(revision(&world), with_history, "spans that are on time change nothing");
-    let always = tributary_incidents::Period { start_ms: 0, end_ms: i64::MAX };
+    let always = tributary_incidents::Period { start: Timestamp::EPOCH, end: Timestamp::MAX };
     let checked_at = world.core.rules.progress(&Tenant::default()).examination(always).checked_at;
-    assert!(seconds(checked_at.unwrap()) >= 270);
+    assert!(seconds(Timestamp::from_ms(checked_at.unwrap())) >= 270);
 
     world.deliver(1, spans(-2700..=-910, &(-1190..=-1080)), 300).await;
     assert!(revision(&world) > with_history);

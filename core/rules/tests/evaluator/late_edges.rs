@@ -254,9 +254,9 @@ async fn edge_that_stays_away_holds_its_alerts_until_it_is_removed() {
     let engine = Engine::default();
     let tenant = Tenant::default();
     for (query, warnings) in [("failures", 1), ("requests:mean{service_name='cart'}", 0)] {
-        let now_ms = tributary_runtime::Clock::now_ms(&*world.clock);
+        let now = tributary_runtime::Clock::now(&*world.clock);
         let answer =
-            engine.instant(&world.core.series, &tenant, query, now_ms, &Params::default()).await;
+            engine.instant(&world.core.series, &tenant, query, now, &Params::default()).await;
         assert_eq!(answer.unwrap().warnings.len(), warnings, "{query}");
     }
 

@@ -21,8 +21,9 @@ use tributary_proto::{Ack, ShardId};
 use tributary_query::report::{self, Requester, SlowQueries};
 use tributary_rules::{Author, Options, slo};
 use tributary_store::{RuleWrite, ShardCommand};
+use tributary_time::Timestamp;
 
-use self::world::{START_MS, Spans, World};
+use self::world::{START, Spans, World, at_second};
 
 /// The seconds since the start of a test.
 const ELAPSED: &str = "(vector(time()) % 86400)";
@@ -47,10 +48,7 @@ async fn alert_is_pending_fires_keeps_firing_and_is_resolved() {
     );
     let firing = every_ten_seconds(40, 80).map(|at| (at, Some(1.0))).chain([(90, None)]);
     assert_eq!(world.samples("ALERTS{alertstate='firing'}").await, firing.collect::<Vec<_>>());
-    assert_eq!(
-        world.samples("ALERTS_FOR_STATE").await[0],
-        (20, Some((START_MS / 1000 + 20) as f64))
-    );
+    assert_eq!(world.samples("ALERTS_FOR_STATE").await[0], (20, Some(at_second(20).as_secs_f64())));
     assert_eq!(
         world.notified(),
         [(40, None, r#"{at="40"}"#.into()), (40, Some(90), r#"{at="60"}"#.into())]
@@ -70,11 +68,11 @@ async fn slow_query_of_a_rule_names_its_group_and_its_outcome() {
     let group = format!("{{ name: g, interval: 10s, rules: {rules} }}");
     let world = World::with_options(&group, options).await;
     world.until(25).await;
-    let latest = slow_queries.latest(&Tenant::default(), 0);
+    let latest = slow_queries.latest(&Tenant::default(), Timestamp::EPOCH);
     let logged = |query| latest.iter().find(|slow| slow.description.query == query).unwrap();
     assert_eq!(logged("1").description.origin, "rule group g in rules.yml");
     assert_eq!(logged("1").description.requester, Requester::Evaluator);
-    assert_eq!(logged("1").description.end_ms, Some(START_MS + 20_000));
+    assert_eq!(logged("1").description.end, Some(at_second(20)));
     assert_eq!([logged("1").outcome, logged(fails).outcome], ["success", "execution"]);
 }
 
@@ -114,8 +112,8 @@ async fn the_windows_of_objectives_read_the_spans_once() {
     let at = |end_s| Spans { service: "cart", end_s, fast: 60, slow: 5, failed: 20 };
     world.deliver(1, [at(-900), at(0)], 100).await;
     world.until(70).await;
-    let mut queries = slow_queries.latest(&tenant, 0);
-    queries.retain(|query| query.description.end_ms == Some(START_MS + 60_000));
+    let mut queries = slow_queries.latest(&tenant, Timestamp::EPOCH);
+    queries.retain(|query| query.description.end == Some(at_second(60)));
     queries.retain(|query| query.description.origin.contains("short windows"));
     let readers = queries.iter().filter(|query| query.report.counts.windows > 0);
     assert_eq!(readers.count(), 1, "of {} queries", queries.len());
@@ -206,8 +204,7 @@ async fn a_recorded_histogram_that_is_too_large_costs_only_itself() {
         let positive = (0..buckets).map(|index| (index, 1.0)).collect();
         let histogram = NativeHistogram { schema: 8, positive, ..NativeHistogram::default() };
         let labels = Labels::from_pairs([("__name__", "h"), ("size", size)]);
-        samples
-            .add(&mut labels.iter().collect(), &[(START_MS + 1000, SampleValue::from(&histogram))]);
+        samples.add(&mut labels.iter().collect(), &[(at_second(1), SampleValue::from(&histogram))]);
     }
     let store = world.core.cluster.store();
     let epoch = world.core.cluster.rule_states().evaluator.epoch;
@@ -278,10 +275,9 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
 
     let naming = Naming::default();
     let objectives = world.core.rules.objectives(&tenant).unwrap();
-    let (budgets, _) =
-        slo::budgets(&world.core.series, &tenant, &naming, &objectives, None, START_MS)
-            .await
-            .expect("reads");
+    let (budgets, _) = slo::budgets(&world.core.series, &tenant, &naming, &objectives, None, START)
+        .await
+        .expect("reads");
     let pay_budgets = budgets.iter().filter(|budget| budget.service == "pay");
     assert_eq!(
         pay_budgets
@@ -291,7 +287,7 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
     );
 
     let (mail_budgets, _) =
-        slo::budgets(&world.core.series, &tenant, &naming, &objectives, Some("mail"), START_MS)
+        slo::budgets(&world.core.series, &tenant, &naming, &objectives, Some("mail"), START)
             .await
             .expect("reads");
     assert_eq!(mail_budgets, budgets[..2]);
@@ -380,11 +376,11 @@ async fn a_slow_service_gets_a_threshold_of_its_own_unless_one_is_given() {
     world.until(30).await;
     let objectives = world.core.rules.objectives(&tenant).unwrap();
     let (budgets, _) =
-        slo::budgets(&world.core.series, &tenant, &Naming::default(), &objectives, None, START_MS)
+        slo::budgets(&world.core.series, &tenant, &Naming::default(), &objectives, None, START)
             .await
             .unwrap();
     let latency_budgets = budgets.iter().filter_map(|budget| {
-        Some((budget.objective.within_ms?, budget.objective.is_derived, budget.bad))
+        Some((budget.objective.within?.as_ms(), budget.objective.is_derived, budget.bad))
     });
     assert_eq!(
         latency_budgets.collect::<Vec<_>>(),
@@ -416,9 +412,7 @@ async fn default_latency_objectives_alert_only_with_a_threshold_which_every_serv
     let objectives = world.core.rules.objectives(&tenant).unwrap();
     let naming = Naming::default();
     let (budgets, _) =
-        slo::budgets(&world.core.series, &tenant, &naming, &objectives, None, START_MS)
-            .await
-            .unwrap();
+        slo::budgets(&world.core.series, &tenant, &naming, &objectives, None, START).await.unwrap();
     assert_eq!(budgets.iter().filter(|budget| budget.objective.is_derived).count(), 300);
     assert_eq!(world.core.rules.unreadable(&tenant), [""; 0]);
 }

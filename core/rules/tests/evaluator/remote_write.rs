@@ -19,8 +19,9 @@ use tributary_query::source::{Selection, SeriesSource};
 use tributary_receivers::WriteFormat;
 use tributary_rules::{Options, RemoteWriteClient, RemoteWriteTarget};
 use tributary_runtime::{Cause, Outcome};
+use tributary_time::Millis;
 
-use crate::world::{START_MS, Spans, World};
+use crate::world::{START, Spans, World, at_second};
 
 const SELECTOR: &str =
     r#"{__name__=~"llm_traces_span_metrics_(calls_total|latency_bucket)|recorded"}"#;
@@ -47,7 +48,7 @@ impl RemoteWriteClient for Server {
         }
         let account = Access::default().account(&Tenant::default());
         let checks =
-            SeriesChecks::new(&account, &Limits::default(), START_MS + 86_400_000, Duration::MAX);
+            SeriesChecks::new(&account, &Limits::default(), START + Millis::DAY, Duration::MAX);
         let format = WriteFormat { is_version_2: true, is_zstd: false };
         let bytes = decompress(format, &body, &mut ()).unwrap();
         let message = WriteMessage::new(format, &bytes, &mut ()).unwrap();
@@ -60,8 +61,8 @@ impl RemoteWriteClient for Server {
         let request = decoder.decode(&message, &mut ()).unwrap().samples;
         let mut samples = self.samples.lock();
         let mut requests = self.requests.lock();
-        let last_ms = |id| samples.get(&id).and_then(|points| points.last()).map(|point| point.0);
-        if !self.is_lenient && request.rows().any(|row| last_ms(row.id) >= Some(row.points[0].0)) {
+        let last = |id| samples.get(&id).and_then(|points| points.last()).map(|point| point.0);
+        if !self.is_lenient && request.rows().any(|row| last(row.id) >= Some(row.points[0].0)) {
             return Outcome::Rejected { reason: "out of order sample".into() };
         }
         for row in request.rows() {
@@ -107,11 +108,11 @@ async fn deliver(world: &mut World, from_s: i64, to_s: i64) {
 
 async fn assert_all_is_sent(world: &World, server: &Server, until_s: i64) {
     let tenant = Tenant::default();
-    let end = START_MS + until_s * 1000;
+    let end = at_second(until_s);
     let selection = Selection {
         tenant: tenant.clone(),
         matchers: parse_selector(SELECTOR).unwrap(),
-        start: START_MS,
+        start: START,
         end,
     };
     let stored = world.core.series.select(&selection).await.unwrap().series;

@@ -33,9 +33,10 @@ use tributary_rules::{
 };
 use tributary_runtime::testing::TokioClock;
 use tributary_runtime::{Cause, Clock, Outcome, Shutdown};
+use tributary_time::{Millis, Timestamp};
 
 /// A midnight. Times in the tests are seconds after it.
-pub(crate) const START_MS: i64 = 20_000 * 86_400_000;
+pub(crate) const START: Timestamp = Timestamp::from_secs(20_000 * 86_400);
 
 pub(crate) struct World {
     pub(crate) core: CoreHandle,
@@ -76,17 +77,17 @@ impl AlertmanagerClient for Sent {
             return Outcome::unavailable(Cause::Connection, "the body was not sent");
         }
         for alert in serde_json::from_slice::<Vec<PostedAlert>>(&body).expect("a list of alerts") {
-            let starts_ms = rfc3339::parse(&alert.starts_at).expect("a time");
-            let ends_ms = rfc3339::parse(&alert.ends_at).expect("a time");
-            let ended = (ends_ms <= self.clock.now_ms()).then(|| seconds(ends_ms));
-            let notified = (seconds(starts_ms), ended, alert.annotations.to_string());
+            let starts = rfc3339::parse(&alert.starts_at).expect("a time");
+            let ends = rfc3339::parse(&alert.ends_at).expect("a time");
+            let ended = (ends <= self.clock.now()).then(|| seconds(ends));
+            let notified = (seconds(starts), ended, alert.annotations.to_string());
             self.notified.lock().push(notified);
             let change = (alert.labels.clone(), ended.is_none());
             let mut changes = self.changes.lock();
             if changes.iter().rfind(|(_, known)| known.0 == change.0).map(|(_, known)| known)
                 != Some(&change)
             {
-                changes.push((seconds(self.clock.now_ms()), change));
+                changes.push((seconds(self.clock.now()), change));
             }
         }
         Outcome::accepted()
@@ -118,7 +119,7 @@ impl World {
     }
 
     pub(crate) async fn with_options(groups: &str, mut rule_options: Options) -> Self {
-        let clock = Arc::new(TokioClock::starting_at_ns(START_MS as u64 * 1_000_000));
+        let clock = Arc::new(TokioClock::starting_at(START.into()));
         let sent = Arc::new(Sent {
             notified: Mutex::default(),
             changes: Mutex::default(),
@@ -196,17 +197,14 @@ impl World {
     }
 
     pub(crate) async fn until(&self, seconds: i64) {
-        tokio::time::sleep(Duration::from_millis(
-            (START_MS + seconds * 1000 - self.clock.now_ms()).max(0) as u64,
-        ))
-        .await;
+        tokio::time::sleep((at_second(seconds) - self.clock.now()).to_duration()).await;
     }
 
     /// Stores the feed that an edge with these services of the default tenant would report.
     pub(crate) async fn report_feed(&mut self, edge: u8, services: &[&str]) {
         self.join(edge).await;
         let mut feed = Feed::default();
-        feed.max_lag_ms = Some(13_000);
+        feed.max_lag = Some(Millis::from_secs(13));
         for service in services {
             feed.add(&Tenant::default(), FeedKind::Spans, &[(Feed::SERVICE, service)]);
         }
@@ -251,8 +249,7 @@ impl World {
                         group: group.clone(),
                         windows: BTreeMap::new(),
                     });
-                    let delta =
-                        content.windows.entry(WindowEnd(START_MS + end_s * 1000)).or_default();
+                    let delta = content.windows.entry(WindowEnd::at(at_second(end_s))).or_default();
                     delta.observe(&layout, duration_ms * 1_000_000);
                 }
             }
@@ -266,7 +263,7 @@ impl World {
             shard: ShardId(0),
             seq: *seq,
             digest: Digest(set.digest()),
-            watermark_ms: START_MS + watermark_s * 1000,
+            watermark_ms: at_second(watermark_s).as_ms(),
             payload: set.encode().into(),
         };
         assert_eq!(
@@ -287,14 +284,16 @@ impl World {
     /// The samples of the one series that matches, with `None` for a stale marker.
     pub(crate) async fn samples(&self, selector: &str) -> Vec<(i64, Option<f64>)> {
         let matchers = parse_selector(selector).expect("valid");
-        let selection =
-            Selection { tenant: Tenant::default(), matchers, start: 0, end: self.clock.now_ms() };
+        let selection = Selection {
+            tenant: Tenant::default(),
+            matchers,
+            start: Timestamp::EPOCH,
+            end: self.clock.now(),
+        };
         let found = self.core.series.select(&selection).await.expect("reads").series;
         assert!(found.len() <= 1, "{found:?}");
         let points = found.iter().flat_map(|series| series.times.iter().zip(&series.values));
-        points
-            .map(|(time_ms, value)| (seconds(*time_ms), (!value.is_nan()).then_some(*value)))
-            .collect()
+        points.map(|(time, value)| (seconds(*time), (!value.is_nan()).then_some(*value))).collect()
     }
 
     pub(crate) fn group(&self, name: &str) -> GroupStatus {
@@ -334,14 +333,15 @@ impl World {
         until_s: i64,
     ) -> BTreeSet<(Labels, i64, String)> {
         let matchers = parse_selector(selector).expect("valid");
-        let end = START_MS + 1000 * until_s;
-        let selection = Selection { tenant: Tenant::default(), matchers, start: 0, end };
+        let end = at_second(until_s);
+        let selection =
+            Selection { tenant: Tenant::default(), matchers, start: Timestamp::EPOCH, end };
         let mut values = BTreeSet::new();
         for series in self.core.series.select(&selection).await.expect("reads").series {
-            for (time_ms, value) in series.points().filter(|(_, value)| !value.float().is_nan()) {
+            for (time, value) in series.points().filter(|(_, value)| !value.float().is_nan()) {
                 values.insert((
                     series.labels.clone(),
-                    seconds(time_ms),
+                    seconds(time),
                     format!("{:.9}", value.float()),
                 ));
             }
@@ -356,11 +356,15 @@ async fn start_core(disk: &MemoryDisk, clock: &Arc<TokioClock>, rules: &Options)
     // Rules also wait for the built-in edge, so it must be ahead of the test's edges.
     options.edge.grace = Duration::ZERO;
     options.edge.config.layout =
-        Layout::new(2500, Layout::default().bounds_ns().into()).expect("valid");
+        Layout::new(Millis::from_ms(2500), Layout::default().bounds_ns().into()).expect("valid");
     let environment = Environment::new(disk.clone(), clock.clone());
     Core::start(environment, options).await.expect("the core starts")
 }
 
-pub(crate) fn seconds(time_ms: i64) -> i64 {
-    (time_ms - START_MS) / 1000
+pub(crate) fn seconds(time: Timestamp) -> i64 {
+    (time - START).as_secs()
+}
+
+pub(crate) fn at_second(seconds: i64) -> Timestamp {
+    START + Millis::from_secs(seconds)
 }

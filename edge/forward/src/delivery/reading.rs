@@ -1,6 +1,7 @@
 //! Reads the entries of one round from a queue.
 
 use tributary_model::Signal;
+use tributary_time::Timestamp;
 use tributary_wal::{Index, LogError};
 
 use crate::addressed_entry::AddressedEntry;
@@ -75,8 +76,8 @@ impl Input {
         self.entries.iter().map(|(_, entry)| entry.plain_bytes as usize).sum()
     }
 
-    pub(super) fn arrival_ms(&self) -> Option<i64> {
-        self.entries.first().map(|(_, entry)| entry.arrival_ms)
+    pub(super) fn arrival(&self) -> Option<Timestamp> {
+        self.entries.first().map(|(_, entry)| entry.arrival)
     }
 
     /// Joins all entries into one. Returns `None` if there are fewer than two.

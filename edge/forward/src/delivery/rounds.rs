@@ -210,7 +210,7 @@ impl Rounds<'_> {
                 None if grant.is_small() => break,
                 None => continue,
             };
-            let Some(attempt) = self.cursor.begin(&plan, input.end, input.arrival_ms()) else {
+            let Some(attempt) = self.cursor.begin(&plan, input.end, input.arrival()) else {
                 break;
             };
             let steps = off_runtime_if_large(input.plain_bytes(), || {

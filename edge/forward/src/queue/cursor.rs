@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use tracing::{info, warn};
 use tributary_access::Account;
 use tributary_runtime::Gauge;
+use tributary_time::Timestamp;
 use tributary_wal::Index;
 
 use super::progress::{Bookmark, Plan, Progress};
@@ -92,9 +93,9 @@ impl Cursor {
         self: &Arc<Self>,
         plan: &Plan,
         read_end: Index,
-        arrival_ms: Option<i64>,
+        arrival: Option<Timestamp>,
     ) -> Option<Attempt> {
-        let batch = self.progress.lock().begin(plan, read_end, arrival_ms)?;
+        let batch = self.progress.lock().begin(plan, read_end, arrival)?;
         Some(Attempt { cursor: self.clone(), batch })
     }
 
@@ -137,22 +138,22 @@ impl Cursor {
 
     pub(super) fn backlog(&self) -> Option<Backlog> {
         self.lacking()?;
-        let since_ms = self.progress.lock().backlog_since_ms();
+        let since = self.progress.lock().backlog_since();
         let bytes = self.backlog_bytes.get();
         let status = self.status.lock();
         if status.is_removed {
-            return Some(Backlog { bytes, since_ms, ..Backlog::default() });
+            return Some(Backlog { bytes, since, ..Backlog::default() });
         }
         let moving_bytes = status.problem.is_none().then_some(bytes);
-        Some(Backlog { bytes, moving_bytes, since_ms, problem: status.problem.clone() })
+        Some(Backlog { bytes, moving_bytes, since, problem: status.problem.clone() })
     }
 
-    pub(super) fn add_entry(&self, index: Index, arrival_ms: i64) {
+    pub(super) fn add_entry(&self, index: Index, arrival: Timestamp) {
         let mut progress = self.progress.lock();
         if !progress.has_unread() {
             self.changed.notify_one();
         }
-        progress.add_entry(index, arrival_ms);
+        progress.add_entry(index, arrival);
     }
 
     /// Skips the entries before `end`, and counts their unsent items as dropped. `entries` has the

@@ -12,6 +12,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use tributary_time::Timestamp;
 use tributary_wal::Index;
 
 #[derive(Default)]
@@ -21,7 +22,7 @@ pub(super) struct Progress {
     /// The index after the last entry for the destination.
     end: Index,
     /// A lower bound of the arrival time of the first unread entry, if one is known.
-    unread_since_ms: Option<i64>,
+    unread_since: Option<Timestamp>,
 }
 
 /// The position in a queue at which a batch continues. It can lie inside an entry that is sent in
@@ -55,7 +56,7 @@ struct Batch {
     /// The batch's entries that are still in the queue. The end of the range identifies the batch.
     entries: Range<Index>,
     next: Bookmark,
-    arrival_ms: Option<i64>,
+    arrival: Option<Timestamp>,
     is_in_flight: bool,
     may_join: bool,
     /// The number of the batch's items that were sent or dropped.
@@ -86,8 +87,8 @@ impl Progress {
         }
     }
 
-    pub(super) fn backlog_since_ms(&self) -> Option<i64> {
-        self.batches.iter().find_map(|batch| batch.arrival_ms).or(self.unread_since_ms)
+    pub(super) fn backlog_since(&self) -> Option<Timestamp> {
+        self.batches.iter().find_map(|batch| batch.arrival).or(self.unread_since)
     }
 
     pub(super) fn has_unread(&self) -> bool {
@@ -95,10 +96,10 @@ impl Progress {
     }
 
     /// Takes note of a new entry for the destination.
-    pub(super) fn add_entry(&mut self, index: Index, arrival_ms: i64) {
+    pub(super) fn add_entry(&mut self, index: Index, arrival: Timestamp) {
         if !self.has_unread() {
             self.unread = index;
-            self.unread_since_ms = Some(arrival_ms);
+            self.unread_since = Some(arrival);
         }
         self.end = index.next();
     }
@@ -126,7 +127,7 @@ impl Progress {
         &mut self,
         plan: &Plan,
         read_end: Index,
-        arrival_ms: Option<i64>,
+        arrival: Option<Timestamp>,
     ) -> Option<Index> {
         if !plan.is_new {
             let batch = self.batch(plan.end)?;
@@ -142,14 +143,14 @@ impl Progress {
         self.batches.push_back(Batch {
             entries: self.unread..read_end,
             next: plan.start,
-            arrival_ms,
+            arrival,
             is_in_flight: true,
             may_join: true,
             settled_items: 0,
             evicted_items: 0,
         });
         self.unread = read_end;
-        self.unread_since_ms = arrival_ms.or(self.unread_since_ms);
+        self.unread_since = arrival.or(self.unread_since);
         Some(read_end)
     }
 

@@ -198,7 +198,7 @@ impl TenantQueue {
                 state.cursors.insert(name.into(), cursor.clone());
                 new_cursors.push(cursor);
             }
-            state.cursors[name].add_entry(index, addressed.entry.arrival_ms);
+            state.cursors[name].add_entry(index, addressed.entry.arrival);
         }
         new_cursors
     }

@@ -7,10 +7,11 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use tributary_model::Limit;
 use tributary_proto::link::{ShareDecisions, SharedDecisions};
+use tributary_time::{Millis, Timestamp};
 
 use super::record::Decision;
 use super::tenant::TenantSampler;
-use super::waiting::{MARGIN_MS, Waiting};
+use super::waiting::{MARGIN, Waiting};
 
 const SHARE_EVERY: Duration = Duration::from_secs(1);
 /// The delay between exchanges while either side has more than fits into one message.
@@ -86,20 +87,18 @@ async fn share(sampler: &TenantSampler) -> Result<bool, String> {
 /// The decisions in the relay's response that are new to this edge. A new relay repeats old ones,
 /// which would take memory for another wait.
 fn new_decisions(sampler: &TenantSampler, answer: &SharedDecisions) -> Vec<Decision> {
-    let now_ms = sampler.environment.options.clock.now_ms();
-    let wait_ms = sampler.policies().config.wait.as_ms() as i64;
+    let now = sampler.environment.options.clock.now();
+    let wait = sampler.policies().config.wait.to_millis();
     let state = sampler.state();
     // An older decision was published a whole wait before this edge last had all decisions.
-    let oldest_ms = state.last_in_step.map_or(i64::MIN, |in_step| {
-        now_ms - in_step.elapsed().as_millis() as i64 - wait_ms - MARGIN_MS
+    let oldest = state.last_in_step.map_or(Timestamp::MIN, |in_step| {
+        now - Millis::from_duration(in_step.elapsed()) - wait - MARGIN
     });
     let ages = answer.ages_seconds.iter().copied().chain(repeat(0));
     let decisions = answer.decisions.iter().flat_map(|encoded| Decision::decode_all(encoded));
     decisions
-        .zip(ages.map(|age| now_ms - 1000 * i64::from(age)))
-        .filter(|(decision, time_ms)| {
-            *time_ms >= oldest_ms && !state.waiting.knows(decision, *time_ms)
-        })
+        .zip(ages.map(|age| now - Millis::from_secs(age.into())))
+        .filter(|(decision, time)| *time >= oldest && !state.waiting.knows(decision, *time))
         .map(|(decision, _)| decision)
         .collect()
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tributary_model::{Duration, Limit, Signal, TailSampling, Threshold};
 use tributary_receivers::IngestError;
+use tributary_time::Timestamp;
 
 use super::record::{Decision, Summary, hash};
 use crate::message::filter::Filter;
@@ -64,7 +65,7 @@ impl Policies {
         &self,
         request: &[u8],
         rate: f64,
-        time_ms: i64,
+        time: Timestamp,
     ) -> Result<Summary, IngestError> {
         let usual = self.threshold_at(rate);
         let baseline = self.baseline;
@@ -108,6 +109,6 @@ impl Policies {
         traces.dedup();
         let decisions =
             decisions.into_iter().map(|(trace, threshold)| Decision { trace, threshold }).collect();
-        Ok(Summary { is_own: true, time_ms, baseline, decisions, traces })
+        Ok(Summary { is_own: true, time, baseline, decisions, traces })
     }
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tributary_model::Threshold;
 use tributary_model::codec::{Reader, Writer};
 use tributary_proto::link::ShareDecisions;
+use tributary_time::Timestamp;
 
 use crate::addressed_entry::AddressedEntry;
 use crate::message::span::TraceId;
@@ -27,7 +28,7 @@ pub(crate) struct Decision {
 pub(crate) struct Summary {
     /// Whether the record comes from this edge, and not from the relay.
     pub(crate) is_own: bool,
-    pub(crate) time_ms: i64,
+    pub(crate) time: Timestamp,
     /// The tenant's baseline when the request arrived.
     pub(crate) baseline: Threshold,
     pub(crate) decisions: Vec<Decision>,
@@ -74,11 +75,11 @@ impl Decision {
 
 impl Record {
     pub(crate) fn encode(&self) -> [Bytes; 2] {
-        let Summary { is_own, time_ms, baseline, decisions, traces } = &self.summary;
+        let Summary { is_own, time, baseline, decisions, traces } = &self.summary;
         let [head, body] = self.request.as_ref().map(AddressedEntry::encode).unwrap_or_default();
         let mut w = Writer::new();
         w.fixed([FORMAT, u8::from(*is_own)]);
-        w.fixed(time_ms.to_le_bytes());
+        w.fixed(time.as_ms().to_le_bytes());
         w.fixed(baseline.0.to_le_bytes());
         w.bytes(&Decision::encode_all(decisions));
         w.bytes(&traces.iter().flat_map(|hash| hash.to_le_bytes()).collect::<Vec<_>>());
@@ -92,7 +93,7 @@ impl Record {
         let [FORMAT, is_own] = r.fixed().ok()? else { return None };
         let summary = Summary {
             is_own: is_own == 1,
-            time_ms: i64::from_le_bytes(r.fixed().ok()?),
+            time: Timestamp::from_ms(i64::from_le_bytes(r.fixed().ok()?)),
             baseline: Threshold(u64::from_le_bytes(r.fixed().ok()?)),
             decisions: Decision::decode_all(r.bytes().ok()?).collect(),
             traces: r.bytes().ok()?.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect(),

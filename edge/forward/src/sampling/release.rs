@@ -12,11 +12,12 @@ use tracing::warn;
 use tributary_model::Signal;
 use tributary_otlp::count_items;
 use tributary_runtime::off_runtime_if_large;
+use tributary_time::Timestamp;
 use tributary_wal::{Index, LogError};
 
 use super::record::Record;
 use super::tenant::TenantSampler;
-use super::waiting::{MARGIN_MS, Waiting, WaitingRecord};
+use super::waiting::{MARGIN, Waiting, WaitingRecord};
 use crate::addressed_entry::AddressedEntry;
 use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
 use crate::message::span::select_spans;
@@ -47,7 +48,7 @@ pub(super) async fn run(sampler: &TenantSampler) {
         let _ = timeout(pause, sampler.hurry.notified()).await;
         // The writer reports an error to the clients.
         let Ok(log) = sampler.log().await else { continue };
-        let now_ms = sampler.environment.options.clock.now_ms();
+        let now = sampler.environment.options.clock.now();
         let reading_again = match release(sampler, log).await {
             Ok(time) => time,
             Err(error) => {
@@ -56,7 +57,7 @@ pub(super) async fn run(sampler: &TenantSampler) {
                 continue;
             }
         };
-        expire(sampler, now_ms, began.elapsed() >= CATCH_UP);
+        expire(sampler, now, began.elapsed() >= CATCH_UP);
         let longest = if sampler.has_evicted_lately() { ROUND_EVERY } else { MAX_PAUSE };
         pause = (PAUSE_FACTOR * reading_again).clamp(ROUND_EVERY, longest);
         let first = sampler.state().waiting.needed().start;
@@ -145,7 +146,7 @@ fn kept_entries(
         Ok(Entry {
             audience: Audience::Sampled,
             items: count_items(Signal::Traces, &body)? as u32,
-            arrival_ms: sampler.environment.options.clock.now_ms(),
+            arrival: sampler.environment.options.clock.now(),
             plain_bytes: body.len() as u32,
             is_gzip: false,
             body,
@@ -168,21 +169,21 @@ async fn forward(sampler: &TenantSampler, entries: Vec<AddressedEntry>) {
 }
 
 /// Removes the records that exceed the limits, and with `by_age` those whose time was over at
-/// `now_ms`.
-fn expire(sampler: &TenantSampler, now_ms: i64, by_age: bool) {
+/// `now`.
+fn expire(sampler: &TenantSampler, now: Timestamp, by_age: bool) {
     let TenantSampler { tenant, environment, metrics, .. } = sampler;
-    let waited_ms = now_ms - sampler.policies().config.wait.as_ms() as i64;
+    let waited_until = now - sampler.policies().config.wait.to_millis();
     let has_warned = sampler.has_evicted_lately();
     let remove = |waiting: &mut Waiting| {
         waiting.remove_oldest_if(|waiting, oldest| {
-            (by_age && oldest.time_ms < waited_ms - MARGIN_MS)
+            (by_age && oldest.time < waited_until - MARGIN)
                 || environment.is_above(EVICT_ABOVE, waiting)
         })
     };
     let mut state = sampler.state();
     while let Some(record) = environment.usage.track(&mut state.waiting, remove) {
         metrics.unpublished_decisions.add(state.waiting.never_published(&record) as u64);
-        if record.summary.time_ms > waited_ms {
+        if record.summary.time > waited_until {
             metrics.evicted_spans.add(record.spans.into());
             state.last_eviction = Some(Instant::now());
         }

@@ -22,6 +22,7 @@ use tributary_proto::DecisionRelay;
 use tributary_proto::link::{ShareDecisions, SharedDecisions};
 use tributary_receivers::{Consumer, Context, ExportRequest, IngestError, Prepared};
 use tributary_runtime::{Clock, Shutdown};
+use tributary_time::NanoTimestamp;
 use tributary_traffic::otlp::{encode_traces, without_resource};
 
 use super::record::Decision;
@@ -170,8 +171,8 @@ impl Running {
 }
 
 impl Clock for World {
-    fn now_ns(&self) -> u64 {
-        self.began.elapsed().as_nanos() as u64
+    fn now_ns(&self) -> NanoTimestamp {
+        NanoTimestamp::from_ns(self.began.elapsed().as_nanos() as u64)
     }
 }
 

@@ -122,7 +122,7 @@ impl TenantSampler {
     ) -> Result<impl Future<Output = Result<(), IngestError>> + use<>, IngestError> {
         self.check_capacity()?;
         let rate = self.state().rate.add(request.items);
-        let summary = self.policies().apply(plain, rate, request.arrival_ms)?;
+        let summary = self.policies().apply(plain, rate, request.arrival)?;
         let forwarder = &self.environment.options.forwarder;
         let recipients = forwarder.recipients(request.signal, &self.tenant, Audience::Sampled);
         let request = AddressedEntry { recipients, entry: request };
@@ -134,9 +134,9 @@ impl TenantSampler {
         decisions: Vec<Decision>,
         is_own: bool,
     ) -> impl Future<Output = Result<(), IngestError>> + use<> {
-        let time_ms = self.environment.options.clock.now_ms();
+        let time = self.environment.options.clock.now();
         let summary =
-            Summary { is_own, time_ms, baseline: Threshold::NEVER, decisions, traces: Vec::new() };
+            Summary { is_own, time, baseline: Threshold::NEVER, decisions, traces: Vec::new() };
         self.append(Record { summary, request: None }, Bytes::new())
     }
 
@@ -241,9 +241,9 @@ impl TenantSampler {
         mut record: Record,
         _body: Bytes,
     ) -> impl Future<Output = Result<(), IngestError>> + use<> {
-        let Summary { decisions, time_ms, .. } = &mut record.summary;
+        let Summary { decisions, time, .. } = &mut record.summary;
         let state = self.state();
-        decisions.retain(|decision| !state.waiting.knows(decision, *time_ms));
+        decisions.retain(|decision| !state.waiting.knows(decision, *time));
         drop(state);
         let encoded = record.encode();
         let (answer, answered) = oneshot::channel();

@@ -7,14 +7,15 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::Instant;
 use tributary_model::Threshold;
+use tributary_time::{Millis, Timestamp};
 use tributary_wal::Index;
 
 use super::record::{Decision, Summary, hash};
 use crate::message::span::{Span, TraceId};
 
-/// How much longer than the tenant's `wait` a record stays, in milliseconds. A decision need not be
-/// repeated within this time, and it has time to reach the other edges.
-pub(super) const MARGIN_MS: i64 = 15_000;
+/// How much longer than the tenant's `wait` a record stays. A decision need not be repeated within
+/// this time, and it has time to reach the other edges.
+pub(super) const MARGIN: Millis = Millis::from_secs(15);
 /// The memory of a record besides its lists, in bytes.
 const RECORD_BYTES: usize = 160;
 /// The memory of a kept trace in the table, in bytes. It has only one entry there, however many
@@ -58,7 +59,7 @@ struct KeptTrace {
     /// The record with the last decision for the trace.
     last: Index,
     /// The time of the last decision for the trace.
-    last_ms: i64,
+    last_at: Timestamp,
 }
 
 /// A position among the decisions of a waiting log: the index of a record, and the number of that
@@ -76,28 +77,28 @@ pub(super) struct Round {
 }
 
 impl Waiting {
-    /// Whether a decision made at `time_ms` is redundant: the trace is already kept with the same
-    /// or a lower threshold, by a decision that is less than [`MARGIN_MS`] older.
-    pub(super) fn knows(&self, decision: &Decision, time_ms: i64) -> bool {
+    /// Whether a decision made at `time` is redundant: the trace is already kept with the same
+    /// or a lower threshold, by a decision that is less than [`MARGIN`] older.
+    pub(super) fn knows(&self, decision: &Decision, time: Timestamp) -> bool {
         let known = self.kept.get(&decision.trace);
         known.is_some_and(|known| {
-            known.threshold <= decision.threshold && time_ms < known.last_ms + MARGIN_MS
+            known.threshold <= decision.threshold && time < known.last_at + MARGIN
         })
     }
 
     pub(super) fn add(&mut self, mut record: WaitingRecord) {
         let last = record.index;
-        let last_ms = record.summary.time_ms;
+        let last_at = record.summary.time;
         for &Decision { trace, threshold } in &record.summary.decisions {
             let known = self.kept.entry(trace).or_insert_with(|| {
                 self.memory_bytes += KEPT_TRACE_BYTES;
-                KeptTrace { threshold, first: last, last, last_ms }
+                KeptTrace { threshold, first: last, last, last_at }
             });
             *known = KeptTrace {
                 threshold: threshold.min(known.threshold),
                 first: known.first,
                 last,
-                last_ms,
+                last_at,
             };
         }
         record.summary.decisions.shrink_to_fit();

@@ -15,6 +15,7 @@ use tributary_proto::{
 };
 use tributary_receivers::{BodyBudget, Consumer, ExportRequest, PartialSuccess};
 use tributary_runtime::testing::TokioClock;
+use tributary_time::NanoTimestamp;
 
 use super::*;
 
@@ -49,7 +50,7 @@ impl Node {
             ..Default::default()
         };
         let identity = BootIdentity { edge: EdgeId([1; 16]), boot: BootId([2; 8]), seed: 7 };
-        let clock = Arc::new(TokioClock::starting_at_ns(NOW_NS));
+        let clock = Arc::new(TokioClock::starting_at(NanoTimestamp::from_ns(NOW_NS)));
         let files = Arc::new(disk.reopen());
         let opened = Edge::open(options, identity, files.clone(), clock.clone(), Arc::new(Cores));
         let (running, edge) = opened.await.unwrap();

@@ -24,6 +24,7 @@ use tributary_model::{Signal, Tenant};
 use tributary_otlp::count_items;
 use tributary_receivers::IngestError;
 use tributary_runtime::Shutdown;
+use tributary_time::Timestamp;
 use tributary_traffic::protobuf::nested;
 
 use crate::entry::{Audience, Entry};
@@ -175,7 +176,7 @@ impl Running {
 
     fn dropped(&self, reason: &str) -> u64 {
         self.handle
-            .collect(0)
+            .collect(Timestamp::EPOCH)
             .into_iter()
             .filter(|metric| metric.labels.contains(&("reason", reason.into())))
             .map(|metric| metric.samples()[0].value as u64)
@@ -210,7 +211,7 @@ fn entry_from_request(tenant: &str, request: Vec<u8>) -> Entry {
         tenant: Tenant::new(tenant).unwrap(),
         audience: Audience::All,
         items: count_items(Signal::Logs, &request).unwrap() as u32,
-        arrival_ms: 0,
+        arrival: Timestamp::EPOCH,
         plain_bytes: request.len() as u32,
         is_gzip: false,
         body: request.into(),

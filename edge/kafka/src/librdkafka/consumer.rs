@@ -18,6 +18,7 @@ use rdkafka::{ClientContext, Message, Offset, Statistics, TopicPartitionList};
 use tokio::sync::oneshot;
 use tracing::debug;
 use tributary_runtime::off_runtime;
+use tributary_time::Timestamp;
 
 use super::config;
 use super::errors::{is_fatal, report};
@@ -63,7 +64,7 @@ impl KafkaConsumer for NativeConsumer {
                 topic: message.topic().into(),
                 partition: message.partition(),
                 offset: message.offset() as u64,
-                time_ms: message.timestamp().to_millis().unwrap_or(0),
+                time: Timestamp::from_ms(message.timestamp().to_millis().unwrap_or(0)),
                 body: Bytes::copy_from_slice(message.payload().unwrap_or_default()),
             }),
             Err(error) => {

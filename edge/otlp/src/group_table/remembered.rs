@@ -25,8 +25,9 @@ impl RememberedGroups {
         [&self.today, &self.yesterday].iter().any(|ids| ids.contains(&(id.0 as u64)))
     }
 
-    /// Remembers a group as active today, unless the ids would exceed `max_bytes`. If tenants share
-    /// the edge, each may have only as many of today's ids as still fit.
+    /// Remembers a group as active today. At `max_bytes` its id replaces one of yesterday's, or is
+    /// dropped if none is left. If tenants share the edge, each may have only as many of today's
+    /// ids as still fit.
     pub(super) fn add(&mut self, id: GroupId, tenant: u32, is_shared: bool, max_bytes: usize) {
         let own = self.added.get(&tenant).copied().unwrap_or(0);
         if is_shared && (self.today.len() + own) * ID_BYTES >= max_bytes {

@@ -12,6 +12,7 @@ use tributary_model::codec::hex;
 use tributary_model::{
     HistogramPart, InvalidHistogram, Labels, NativeHistogram, SampleExemplar, SampleValue, day_of,
 };
+use tributary_time::{NanoTimestamp, Timestamp};
 
 use super::problem::Problem;
 use super::reader::{Kind, decode};
@@ -47,7 +48,7 @@ pub enum Temporality {
 
 pub(super) struct DataPoint {
     pub(super) attributes: Vec<KeyValue>,
-    pub(super) time_ns: u64,
+    pub(super) time: NanoTimestamp,
     pub(super) temporality: Temporality,
     pub(super) has_ended: bool,
     pub(super) values: Vec<PointValue>,
@@ -58,7 +59,7 @@ pub(super) struct PointValue {
     /// The name and value of the label `le` or `quantile`, if the series has one.
     pub(super) label: Option<(&'static str, String)>,
     pub(super) number: Measure,
-    pub(super) exemplars: Vec<(i64, SampleExemplar)>,
+    pub(super) exemplars: Vec<(Timestamp, SampleExemplar)>,
 }
 
 impl PointValue {
@@ -105,7 +106,7 @@ macro_rules! data_point {
         DataPoint {
             values: $values.collect(),
             attributes: $point.attributes,
-            time_ns: $point.time_unix_nano,
+            time: NanoTimestamp::from_ns($point.time_unix_nano),
             has_ended: $point.flags & NO_RECORDED_VALUE != 0,
             temporality: $temporality,
         }
@@ -198,7 +199,7 @@ impl DataPoint {
     pub(super) fn info(attributes: Vec<KeyValue>) -> Self {
         DataPoint {
             attributes,
-            time_ns: 0,
+            time: NanoTimestamp::default(),
             temporality: Temporality::Cumulative,
             has_ended: false,
             values: vec![PointValue::plain("", Measure::Integer(1))],
@@ -249,7 +250,7 @@ fn native_of(point: &ExponentialHistogramDataPoint) -> Result<NativeHistogram, I
     histogram.normalized()
 }
 
-fn exemplar_of(exemplar: &Exemplar) -> (i64, SampleExemplar) {
+fn exemplar_of(exemplar: &Exemplar) -> (Timestamp, SampleExemplar) {
     let value = match exemplar.value {
         Some(exemplar::Value::AsDouble(float)) => float,
         Some(exemplar::Value::AsInt(integer)) => integer as f64,
@@ -269,7 +270,7 @@ fn exemplar_of(exemplar: &Exemplar) -> (i64, SampleExemplar) {
         labels.truncate(2);
     }
     (
-        (exemplar.time_unix_nano / 1_000_000) as i64,
+        NanoTimestamp::from_ns(exemplar.time_unix_nano).to_timestamp(),
         SampleExemplar { value, labels: Labels::from_pairs(labels) },
     )
 }

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use tributary_model::{METRIC_NAME, Metadata, SampleExemplar};
+use tributary_time::{NanoTimestamp, Timestamp};
 
 use super::points::{Measure, Temporality};
 
@@ -12,13 +13,18 @@ pub trait SeriesSink {
     fn has_memory(&self, held: usize, more: usize) -> bool;
 
     /// Checks the time of a data point with this many series, before their labels are built.
-    fn accepts_time(&mut self, time_ns: u64, temporality: Temporality, series: usize) -> bool;
+    fn accepts_time(
+        &mut self,
+        time: NanoTimestamp,
+        temporality: Temporality,
+        series: usize,
+    ) -> bool;
 
     /// Takes the series of one data point, which need at most `bytes` of memory. Returns whether
     /// all of them are stored.
     fn add(
         &mut self,
-        time_ns: u64,
+        time: NanoTimestamp,
         temporality: Temporality,
         series: &[PointSeries<'_>],
         bytes: usize,
@@ -40,8 +46,8 @@ pub struct PointSeries<'a> {
     pub(super) own: Option<(&'a str, &'a str)>,
     /// The value of the sample. `None` marks the end of the series.
     pub value: Option<&'a Measure>,
-    /// The exemplars of the series, each with its time in milliseconds.
-    pub exemplars: &'a [(i64, SampleExemplar)],
+    /// The exemplars of the series, each with its time.
+    pub exemplars: &'a [(Timestamp, SampleExemplar)],
 }
 
 impl<'a> PointSeries<'a> {

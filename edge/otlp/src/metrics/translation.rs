@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use tributary_model::{Limit, Metadata};
+use tributary_time::NanoTimestamp;
 
 use super::names::{LabelMap, labels_of, metric_name, unit_name};
 use super::points::{DataPoint, Temporality};
@@ -43,7 +44,7 @@ struct Translation<'a, S> {
     /// The memory that the sink has granted so far, in bytes. Beyond it, the sink is asked again.
     granted_bytes: usize,
     /// The times of the current resource's stored points.
-    times_ns: BTreeSet<u64>,
+    times: BTreeSet<NanoTimestamp>,
 }
 
 type Result<T> = std::result::Result<T, InvalidMetrics>;
@@ -61,7 +62,7 @@ pub fn translate(
         limit,
         outcome: Translated::default(),
         granted_bytes: 0,
-        times_ns: BTreeSet::new(),
+        times: BTreeSet::new(),
     };
     translation.each_item(request, 1, Translation::add_resource)?;
     Ok(translation.outcome)
@@ -86,7 +87,7 @@ impl<S: SeriesSink> Translation<'_, S> {
     }
 
     fn add_resource(&mut self, block: &[u8]) -> Result<()> {
-        self.times_ns.clear();
+        self.times.clear();
         let resource = match self.check_limit() {
             Ok(()) => {
                 self.charge(ITEM_BYTES)?;
@@ -154,7 +155,7 @@ impl<S: SeriesSink> Translation<'_, S> {
             match DataPoint::read(metric.kind, temporality, encoded) {
                 Ok(point) => {
                     if self.add_point(name, &point, &resource.promoted, &resource.identity)? {
-                        self.times_ns.insert(point.time_ns);
+                        self.times.insert(point.time);
                         stored += 1;
                     } else {
                         self.outcome.rejected_points += 1;
@@ -181,12 +182,12 @@ impl<S: SeriesSink> Translation<'_, S> {
         identity: &LabelMap,
     ) -> Result<bool> {
         self.charge(point.reading_bytes())?;
-        if point.time_ns == 0 {
+        if point.time.as_ns() == 0 {
             let problem = Problem::Point("a data point has no time");
             self.sink.reject(problem.reason(), 1, &problem, name);
             return Ok(false);
         }
-        if !self.sink.accepts_time(point.time_ns, point.temporality, point.values.len()) {
+        if !self.sink.accepts_time(point.time, point.temporality, point.values.len()) {
             return Ok(false);
         }
         let mut labels = promoted.clone();
@@ -221,14 +222,14 @@ impl<S: SeriesSink> Translation<'_, S> {
             value: (!point.has_ended).then_some(&value.number),
             exemplars: &value.exemplars,
         });
-        Ok(self.sink.add(point.time_ns, point.temporality, &series.collect::<Vec<_>>(), bytes))
+        Ok(self.sink.add(point.time, point.temporality, &series.collect::<Vec<_>>(), bytes))
     }
 
     /// Adds `target_info`, with samples at the times of the resource's first and last points, and
     /// often enough between them.
     fn add_target_info(&mut self, Resource { identity, info, .. }: Resource) -> Result<()> {
-        let times_ns = std::mem::take(&mut self.times_ns);
-        if times_ns.is_empty() || identity.is_empty() || self.translator.drops(TARGET_INFO) {
+        let times = std::mem::take(&mut self.times);
+        if times.is_empty() || identity.is_empty() || self.translator.drops(TARGET_INFO) {
             return Ok(());
         }
         // The sender has not sent this series, so it is no rejected point.
@@ -240,15 +241,16 @@ impl<S: SeriesSink> Translation<'_, S> {
                 return Ok(());
             }
         };
-        for time_ns in &times_ns {
-            if time_ns - point.time_ns < TARGET_INFO_EVERY_NS && times_ns.last() != Some(time_ns) {
+        for time in &times {
+            let gap_ns = time.as_ns() - point.time.as_ns();
+            if gap_ns < TARGET_INFO_EVERY_NS && times.last() != Some(time) {
                 continue;
             }
             if let Err(problem) = self.check_limit() {
                 self.sink.reject(problem.reason(), 1, &problem, TARGET_INFO);
                 break;
             }
-            point.time_ns = *time_ns;
+            point.time = *time;
             self.add_point(TARGET_INFO, &point, &LabelMap::new(), &identity)?;
         }
         self.sink.describe(Metadata {

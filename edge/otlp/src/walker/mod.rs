@@ -52,6 +52,7 @@ pub use outcome::{WalkError, Walked};
 use pending::PendingSpans;
 use resources::Resources;
 use tributary_model::{LayoutId, Tenant};
+use tributary_time::NanoTimestamp;
 use walk::Walk;
 
 use crate::config::Config;
@@ -76,7 +77,7 @@ pub struct Walker {
 pub struct ReceivedSpans<'a> {
     pub bytes: &'a [u8],
     pub tenant: &'a Tenant,
-    pub arrival_ns: u64,
+    pub arrival: NanoTimestamp,
     /// Finds the pod whose attributes are added to a resource.
     pub pods: Option<FindPod<'a>>,
 }
@@ -109,10 +110,10 @@ impl Walker {
         &mut self,
         bytes: &[u8],
         tenant: &Tenant,
-        arrival_ns: u64,
+        arrival: NanoTimestamp,
     ) -> Result<Walked, WalkError> {
         let claimed = &mut ClaimedCalls::new(Arc::default(), tenant.clone());
-        self.walk_request(ReceivedSpans { bytes, tenant, arrival_ns, pods: None }, claimed)
+        self.walk_request(ReceivedSpans { bytes, tenant, arrival, pods: None }, claimed)
     }
 
     /// Walks a request, and adds its model calls to `claimed`.

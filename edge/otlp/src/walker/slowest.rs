@@ -1,6 +1,7 @@
 //! The slowest span of each cell, with its ids.
 
 use tributary_model::{Exemplar, SpanIds};
+use tributary_time::{NanoTimestamp, Timestamp};
 
 /// The slowest span by cell index. Empty if exemplars are switched off.
 #[derive(Debug)]
@@ -10,8 +11,11 @@ pub(super) struct Slowest {
 }
 
 /// Marks a cell without an exemplar. Spans with a duration of zero never become one.
-const NONE: Exemplar =
-    Exemplar { duration_ns: 0, end_ms: 0, ids: SpanIds { trace: [0; 16], span: [0; 8] } };
+const NONE: Exemplar = Exemplar {
+    duration_ns: 0,
+    end: Timestamp::EPOCH,
+    ids: SpanIds { trace: [0; 16], span: [0; 8] },
+};
 
 impl Slowest {
     pub(super) fn new(is_wanted: bool, cells: usize) -> Self {
@@ -38,7 +42,8 @@ impl Slowest {
             && duration_ns > slowest.duration_ns
             && let Some(ids) = ids()
         {
-            *slowest = Exemplar { duration_ns, end_ms: (end_ns / 1_000_000) as i64, ids };
+            let end = NanoTimestamp::from_ns(end_ns).to_timestamp();
+            *slowest = Exemplar { duration_ns, end, ids };
         }
     }
 
@@ -46,7 +51,7 @@ impl Slowest {
     #[inline(always)]
     pub(super) fn see_call(&mut self, cell: u32, end_ns: u64, ids: Option<SpanIds>) {
         if let Some((kept, ids)) = self.by_cell.get_mut(cell as usize).zip(ids) {
-            let call = Exemplar::for_call(ids, (end_ns / 1_000_000) as i64);
+            let call = Exemplar::for_call(ids, NanoTimestamp::from_ns(end_ns).to_timestamp());
             if call.duration_ns > kept.duration_ns {
                 *kept = call;
             }

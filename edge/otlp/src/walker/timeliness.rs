@@ -1,5 +1,7 @@
 //! Decides by a span's end time whether it is accepted.
 
+use tributary_time::NanoTimestamp;
+
 use crate::config::Config;
 
 pub(super) enum Timeliness {
@@ -16,11 +18,11 @@ pub(super) struct AcceptedTimes {
 }
 
 impl AcceptedTimes {
-    pub(super) fn around(arrival_ns: u64, config: &Config) -> Self {
+    pub(super) fn around(arrival: NanoTimestamp, config: &Config) -> Self {
         let ns = |limit: std::time::Duration| u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX);
         AcceptedTimes {
-            earliest_ns: arrival_ns.saturating_sub(ns(config.max_span_age)),
-            latest_ns: arrival_ns.saturating_add(ns(config.max_span_ahead)),
+            earliest_ns: arrival.as_ns().saturating_sub(ns(config.max_span_age)),
+            latest_ns: arrival.as_ns().saturating_add(ns(config.max_span_ahead)),
         }
     }
 

@@ -53,7 +53,7 @@ impl WindowDeltas {
         let mut sizes = ShardSizes { by_shard, defined: Vec::new() };
         for ((end, layout), cells) in self.by_window.iter().filter(|((end, _), _)| passes(*end)) {
             let buckets = self.layouts[layout].buckets();
-            sizes.add_window(*layout, day_of(end.0), cells, buckets, table);
+            sizes.add_window(*layout, day_of(end.timestamp()), cells, buckets, table);
         }
         sizes.add_samples(samples);
         let with_data = (0..).zip(sizes.by_shard).filter(|(_, size)| size.bytes > 0);

@@ -7,10 +7,9 @@ use tributary_model::{
     BATCH_TARGET_BYTES, DeltaSet, Labels, RequestSamples, RequestSamplesBuilder, SeriesContent,
     SeriesId, Tenant,
 };
+use tributary_time::{Millis, Timestamp};
 
 use crate::{GroupTable, WindowDeltas};
-
-const DAY_MS: i64 = 86_400_000;
 
 /// The batches of one series with a label of this length. They are checked to add up to the series.
 fn batches(label_bytes: usize, times: &[i64], max_batches: usize) -> Vec<Vec<u8>> {
@@ -18,7 +17,7 @@ fn batches(label_bytes: usize, times: &[i64], max_batches: usize) -> Vec<Vec<u8>
     let value = "x".repeat(label_bytes);
     let mut request = RequestSamplesBuilder::new(&tenant);
     let mut expected = DeltaSet::default();
-    let points: Vec<_> = times.iter().map(|time| (*time, 1.0.into())).collect();
+    let points: Vec<_> = times.iter().map(|ms| (Timestamp::from_ms(*ms), 1.0.into())).collect();
     request.add(&mut vec![("a", &value)], &points);
     let labels = Labels::from_pairs([("a", &value)]);
     let id = SeriesId::from_labels(&tenant, &labels);
@@ -59,13 +58,13 @@ fn a_batch_ends_with_the_sample_that_reaches_the_target() {
 fn labels_count_once_for_each_day() {
     let times = |step| (1..=360).map(|number| number * step).collect::<Vec<_>>();
     assert_eq!(batches(64 << 10, &times(1), usize::MAX).len(), 1);
-    assert_eq!(batches(64 << 10, &times(DAY_MS), usize::MAX).len(), 360 / 8);
+    assert_eq!(batches(64 << 10, &times(Millis::DAY.as_ms()), usize::MAX).len(), 360 / 8);
 }
 
 proptest! {
     #[test]
     fn requests_give_the_batches_that_a_set_gives_after_the_journal_too(
-        requests in vec(("[ab]", vec((vec(("[xy]", "[12]?"), 0..4), vec((0..4i64, 0..3u8), 0..3)), 0..6)), 0..4),
+        requests in vec(("[ab]", vec((vec(("[xy]", "[12]?"), 0..4), vec(((0..4i64).prop_map(Timestamp::from_ms), 0..3u8), 0..3)), 0..6)), 0..4),
     ) {
         let mut expected = DeltaSet::default();
         let mut built = Vec::new();
@@ -73,10 +72,10 @@ proptest! {
             let tenant = Tenant::new(tenant).expect("valid");
             let mut builder = RequestSamplesBuilder::new(&tenant);
             for (labels, points) in series {
-                for (time_ms, value) in points {
-                    expected.tenant(&tenant).sample(&tenant, Labels::from_pairs(labels.clone()), *time_ms, f64::from(*value));
+                for (time, value) in points {
+                    expected.tenant(&tenant).sample(&tenant, Labels::from_pairs(labels.clone()), *time, f64::from(*value));
                 }
-                let points: Vec<_> = points.iter().map(|(time_ms, value)| (*time_ms, f64::from(*value).into())).collect();
+                let points: Vec<_> = points.iter().map(|(time, value)| (*time, f64::from(*value).into())).collect();
                 builder.add(&mut labels.iter().map(|(name, value)| (&**name, &**value)).collect(), &points);
             }
             let samples = builder.finish();

@@ -261,6 +261,7 @@ mod tests {
     use proptest::prelude::*;
     use tributary_model::codec::Writer;
     use tributary_model::{DeltaSet, Family, Group, GroupContent, Labels, SpanKind, StatusCode};
+    use tributary_time::Timestamp;
 
     use super::*;
     use crate::group_table::Interned;
@@ -314,9 +315,10 @@ mod tests {
             window_deltas.absorb(other);
             let tenant = Tenant::default();
             let mut samples = tributary_model::RequestSamplesBuilder::new(&tenant);
-            samples.add(&mut vec![("__name__", "up")], &[(5, 1.0.into())]);
+            let time = Timestamp::from_ms(5);
+            samples.add(&mut vec![("__name__", "up")], &[(time, 1.0.into())]);
             let up = Labels::from_pairs([("__name__", "up")]);
-            expected.tenant(&tenant).sample(&tenant, up, 5, 1.0);
+            expected.tenant(&tenant).sample(&tenant, up, time, 1.0);
             let samples = samples.finish();
             let rows: Vec<_> = samples.rows().collect();
             let batches = window_deltas.batches(&rows, shards, |_| 1, &groups);
@@ -341,7 +343,7 @@ mod tests {
         let mut deltas = RequestDeltas::new(layout.id());
         for &(tenant, number, window, duration_ns) in spans {
             let tenant = Tenant::new(&format!("t{tenant}")).expect("valid");
-            let end = WindowEnd(window * i64::from(layout.window_ms()));
+            let end = WindowEnd(window * layout.window_width().as_ms());
             let known = deltas.windows.iter().position(|known| *known == end);
             let window = known.map_or_else(|| deltas.add_window(end), |known| known as u32);
             let Interned { slot, number: named, .. } = intern(groups, &tenant, number);

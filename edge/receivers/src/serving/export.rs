@@ -87,12 +87,12 @@ impl ExportHandler {
 
     fn caller(&self, headers: &HeaderMap, wanted: Permission) -> Result<Caller, Denied> {
         let Context { access, clock, .. } = &self.context;
-        let now_ms = clock.now_ms();
+        let now = clock.now();
         let certificate = match &self.activity {
-            Some(activity) => activity.certificate_for(headers, now_ms)?,
+            Some(activity) => activity.certificate_for(headers, now)?,
             None => None,
         };
-        access.authorize(self.keys, headers, certificate, wanted, now_ms)
+        access.authorize(self.keys, headers, certificate, wanted, now)
     }
 
     /// Checks the API key of a request, and whether the consumer has capacity for it.

@@ -8,6 +8,7 @@ use tributary_edge::Options as EdgeOptions;
 use tributary_model::Labels;
 use tributary_prometheus::{Version, encode_write_request};
 use tributary_receivers::serving::{Limits, Options};
+use tributary_time::Timestamp;
 
 use crate::rig::{Hook, NOW_S, Reply, Rig, call, memory_limits, send};
 
@@ -17,7 +18,7 @@ const WRITTEN: &str = "x-prometheus-remote-write-samples-written";
 fn body(name: &str, count: usize, version: Version) -> Vec<u8> {
     let series = (0..count).map(|number| {
         let labels = Labels::from_pairs([("__name__", name), ("n", &number.to_string())]);
-        (labels, vec![(NOW_S as i64 * 1000, 1.0.into())])
+        (labels, vec![(Timestamp::from_secs(NOW_S as i64), 1.0.into())])
     });
     encode_write_request(&series.collect::<Vec<_>>(), version)
 }

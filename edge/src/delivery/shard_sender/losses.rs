@@ -112,9 +112,9 @@ impl ShardSender {
     }
 
     async fn report(&mut self, report: ReportLoss) -> Result<(), String> {
-        let sent_ms = self.clock.now_ms();
+        let sent_at = self.clock.now();
         self.shards.report_loss(self.edge, report.clone()).await?;
-        self.reported_losses.add(report, sent_ms).await;
+        self.reported_losses.add(report, sent_at).await;
         Ok(())
     }
 }

@@ -31,6 +31,7 @@ use tributary_proto::{
     Ack, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Shards, Timeline,
 };
 use tributary_runtime::{Backoff, Clock, Shutdown};
+use tributary_time::{Millis, Timestamp};
 use tributary_wal::Index;
 use tributary_wal::decode_message;
 use tributary_wal::message::inflated_bytes;
@@ -54,22 +55,22 @@ pub(crate) struct Latest {
 }
 
 /// A producer's statement that its batches up to the number `after` contain all windows before
-/// `watermark_ms`.
+/// `time`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Watermark {
     pub(crate) after: Seq,
-    pub(crate) watermark_ms: i64,
+    pub(crate) time: Timestamp,
 }
 
 impl Watermark {
-    /// The largest backward step of the clock that the watermark waits out, in milliseconds. After
-    /// a larger step, the watermark moves back too.
-    pub(crate) const MAX_SETBACK_MS: i64 = 60_000;
+    /// The largest backward step of the clock that the watermark waits out. After a larger step,
+    /// the watermark moves back too.
+    pub(crate) const MAX_SETBACK: Millis = Millis::MINUTE;
 
-    /// Whether this watermark has to be sent to a shard whose last one was `sent_ms`: it is later,
-    /// or more than [`Self::MAX_SETBACK_MS`] earlier.
-    fn follows(self, sent_ms: i64) -> bool {
-        !(sent_ms.saturating_sub(Self::MAX_SETBACK_MS)..=sent_ms).contains(&self.watermark_ms)
+    /// Whether this watermark has to be sent to a shard whose last one was `sent`: it is later,
+    /// or more than [`Self::MAX_SETBACK`] earlier.
+    fn follows(self, sent: Timestamp) -> bool {
+        !(sent.saturating_sub(Self::MAX_SETBACK)..=sent).contains(&self.time)
     }
 }
 
@@ -181,7 +182,7 @@ impl ShardSender {
     }
 
     async fn send_new_messages(&mut self) -> Result<(), TimelineChanged> {
-        let mut sent_watermark_ms = i64::MIN;
+        let mut sent_watermark = Timestamp::MIN;
         let mut answered = Instant::now();
         loop {
             // Both are taken before the outbox is read, so that their batches are sent first.
@@ -189,19 +190,20 @@ impl ShardSender {
             let exemplars =
                 if self.current.is_some() { self.exemplars.take(self.shard) } else { None };
             if !self.outbox.waiting(self.shard).is_empty() {
-                self.send_waiting_messages(&mut sent_watermark_ms).await?;
+                self.send_waiting_messages(&mut sent_watermark).await?;
                 answered = Instant::now();
             }
             if let Some(producer) = self.current {
-                if let Some(watermark @ Watermark { after, watermark_ms }) = latest.watermark
-                    && watermark.follows(sent_watermark_ms)
+                if let Some(watermark @ Watermark { after, time }) = latest.watermark
+                    && watermark.follows(sent_watermark)
                 {
+                    let watermark_ms = time.as_ms();
                     let message = ProducerMessage::Watermark { producer, after, watermark_ms };
-                    let now_ms = self.clock.now_ms();
-                    self.metrics.unacked_since.set(self.shard, Some(watermark_ms), now_ms);
+                    let now = self.clock.now();
+                    self.metrics.unacked_since.set(self.shard, Some(time), now);
                     self.deliver(&message, Delivery::First).await?;
                     self.purge_backed_up().await;
-                    sent_watermark_ms = watermark_ms;
+                    sent_watermark = time;
                     answered = Instant::now();
                 }
                 if let Some(payload) = exemplars {
@@ -228,7 +230,7 @@ impl ShardSender {
                     }
                 }
                 () = tokio::time::sleep_until(answered + LONGEST_SILENCE), if has_kept => {
-                    sent_watermark_ms = i64::MIN;
+                    sent_watermark = Timestamp::MIN;
                     answered = Instant::now();
                 }
             }
@@ -239,7 +241,7 @@ impl ShardSender {
     /// high-latency link, there are new ones after each round trip.
     async fn send_waiting_messages(
         &mut self,
-        sent_watermark_ms: &mut i64,
+        sent_watermark: &mut Timestamp,
     ) -> Result<(), TimelineChanged> {
         let end = self.outbox.waiting(self.shard).end;
         let mut records = VecDeque::new();
@@ -265,10 +267,10 @@ impl ShardSender {
                 }
             };
             for message in messages.drain(..sent) {
-                if let Some(watermark_ms) = message.watermark_ms()
+                if let Some(watermark) = message.watermark_ms().map(Timestamp::from_ms)
                     && Some(message.producer()) == self.current
                 {
-                    *sent_watermark_ms = watermark_ms.max(*sent_watermark_ms);
+                    *sent_watermark = watermark.max(*sent_watermark);
                 }
             }
             self.advance_cursor(Index(first.0 + sent as u64)).await;
@@ -432,9 +434,10 @@ impl ShardSender {
     async fn before_sending(&self, message: &ProducerMessage) {
         match message {
             ProducerMessage::Batch(batch) => {
-                let now_ms = self.clock.now_ms();
-                let ended_ms = (batch.watermark_ms > 0).then_some(batch.watermark_ms);
-                self.metrics.unacked_since.set(self.shard, ended_ms, now_ms);
+                let now = self.clock.now();
+                let ended =
+                    (batch.watermark_ms > 0).then_some(Timestamp::from_ms(batch.watermark_ms));
+                self.metrics.unacked_since.set(self.shard, ended, now);
             }
             // A batch that came again after the close would be taken for one that the shard does
             // not have.

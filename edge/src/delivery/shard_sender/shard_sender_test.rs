@@ -11,6 +11,7 @@ use tributary_disk::memory::MemoryDisk;
 use tributary_proto::link::{ReportLoss, ShardProgress};
 use tributary_proto::{BootId, DeltaBatch, Digest, EdgeId};
 use tributary_runtime::testing::TokioClock;
+use tributary_time::Timestamp;
 
 use super::*;
 use crate::delivery::outbox::Confirmation;
@@ -118,7 +119,7 @@ async fn run_on(
         shard: SHARD,
         shards: shards.clone(),
         outbox: outbox.clone(),
-        clock: Arc::new(TokioClock::starting_at_ns(20_000_000_000)),
+        clock: Arc::new(TokioClock::starting_at(Timestamp::from_secs(20).into())),
         metrics: metrics.clone(),
         edge: producer().edge,
         current: Some(producer()),
@@ -222,7 +223,7 @@ async fn a_batch_range_goes_on_from_its_first_batch_without_an_acknowledgement()
 #[tokio::test(start_paused = true)]
 async fn the_newest_watermark_follows_when_the_outbox_is_empty() {
     let sender = run([batch(1)], []).await;
-    let watermark = |watermark_ms| Some(Watermark { after: Seq(1), watermark_ms });
+    let watermark = |ms| Some(Watermark { after: Seq(1), time: Timestamp::from_ms(ms) });
     let exemplars = Bytes::from_static(b"spans");
     // The batch has this watermark already.
     sender.latest.send_modify(|latest| latest.watermark = watermark(10_000));
@@ -318,7 +319,8 @@ async fn messages_that_are_not_in_the_backup_are_sent_again_to_a_new_timeline() 
     };
     let send_watermark = async |watermark_ms| {
         sender.latest.send_modify(|latest| {
-            latest.watermark = Some(Watermark { after: Seq(2), watermark_ms });
+            latest.watermark =
+                Some(Watermark { after: Seq(2), time: Timestamp::from_ms(watermark_ms) });
         });
         tokio::time::sleep(Duration::from_secs(1)).await;
         messages(std::mem::take(&mut *sender.shards.proposed.lock()))
@@ -364,7 +366,7 @@ async fn only_a_batch_that_is_applied_completely_confirms_its_labels() {
 async fn a_shutdown_does_not_wait_for_an_unavailable_shard() {
     let sender = run([batch(1)], (0..1000).map(|_| unavailable())).await;
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(sender.metrics.unacked_since.oldest_ms(), Some(10_000));
+    assert_eq!(sender.metrics.unacked_since.oldest(), Some(Timestamp::from_secs(10)));
     let stopping = Instant::now();
     sender.stop.send_replace(true);
     let (proposed, _) = sender.finish().await;
@@ -400,7 +402,7 @@ async fn losses_are_reported_again_to_a_new_timeline_even_after_a_restart() {
 
     shards.progress.lock().timeline = 1;
     *shards.is_refusing_reports.lock() = true;
-    let watermark = Watermark { after: Seq(1), watermark_ms: 80_000 };
+    let watermark = Watermark { after: Seq(1), time: Timestamp::from_secs(80) };
     sender.latest.send_modify(|latest| latest.watermark = Some(watermark));
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(sender.outbox.saved_cursor(SHARD).1, Timeline(0), "a crash would begin again");

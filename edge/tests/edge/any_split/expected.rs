@@ -68,9 +68,9 @@ impl Sums {
             }
             for series in content.samples.values() {
                 let job = series.labels.get("job").unwrap_or_default();
-                for (time_ms, value) in &series.points {
+                for (time, value) in &series.points {
                     sums.samples.insert(
-                        (tenant.to_string(), job.into(), *time_ms),
+                        (tenant.to_string(), job.into(), time.as_ms()),
                         value.float().to_bits(),
                     );
                 }

@@ -14,6 +14,7 @@ use tributary_proto::Digest;
 use tributary_runtime::Clock;
 use tributary_runtime::testing::TokioClock;
 use tributary_store::View;
+use tributary_time::{Millis, NanoTimestamp};
 use tributary_traffic::otlp::{service_spans, status};
 
 use crate::any_split::expected::REGION;
@@ -49,7 +50,7 @@ pub(crate) fn run_bent(place: &Place, sent: &Sent, split: &Split, bend: Bend) ->
         let folder = TempDir::new().expect("a folder");
         let disk = NodeDisk::new(place, &folder);
         let (core, store) = Core::start(&disk).await;
-        let clock = Arc::new(TokioClock::starting_at_ns(BASE_NS));
+        let clock = Arc::new(TokioClock::starting_at(NanoTimestamp::from_ns(BASE_NS)));
         let disks = (0..split.edges).map(|_| disk.another()).collect();
         let mut scenario = Scenario { clock, core, disks, edges: Vec::new(), boots: 0 };
         for edge in 0..split.edges {
@@ -110,7 +111,7 @@ impl Scenario {
                 }
                 Step::Spans { edge, spans } => {
                     let tenant = Tenant::new(sent.spans[spans[0]].tenant).expect("valid");
-                    let now_ns = self.clock.now_ns();
+                    let now_ns = self.clock.now_ns().as_ns();
                     let bent = spans.iter().map(|at| encode(*at, &bend(&sent.spans[*at], now_ns)));
                     let request = TraceRequest { tenant, ..request_with(bent) };
                     let answer = self.edges[*edge].handle.ingest(request).await;
@@ -137,10 +138,12 @@ impl Scenario {
     /// are closed.
     async fn until_complete(&self, sent: &Sent) {
         let ends = sent.spans.iter().filter(|span| span.is_admitted).map(|span| span.end_ns);
-        let last_ms = (ends.max().unwrap_or_default().max(self.clock.now_ns()) / 1_000_000) as i64;
+        let last_end = NanoTimestamp::from_ns(ends.max().unwrap_or_default());
+        let last = last_end.max(self.clock.now_ns()).to_timestamp();
         let live: BTreeSet<_> = self.edges.iter().map(|edge| edge.producer).collect();
         for _ in 0..3_600 {
-            if self.core.complete_to_ms() > last_ms + 10_000 && self.core.waits_for(&live) {
+            if self.core.complete_to() > last + Millis::from_secs(10) && self.core.waits_for(&live)
+            {
                 return;
             }
             sleep(Duration::from_secs(1)).await;

@@ -4,6 +4,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use tributary_edge::Sample;
 use tributary_model::{Labels, Tenant};
+use tributary_time::Timestamp;
 
 /// The start time of the test, in the middle of a window.
 pub(crate) const BASE_NS: u64 = 1_780_000_003_210_987_654;
@@ -46,7 +47,8 @@ impl SentSample {
     pub(crate) fn sample(&self) -> Sample {
         let labels =
             [("__name__".to_owned(), "up".to_owned()), ("job".into(), self.series.to_string())];
-        Sample { labels: Labels::from_pairs(labels), time_ms: self.time_ms, value: self.value() }
+        let time = Timestamp::from_ms(self.time_ms);
+        Sample { labels: Labels::from_pairs(labels), time, value: self.value() }
     }
 
     /// Returns a value that depends only on the series and the time, since a shard keeps the first

@@ -143,8 +143,8 @@ impl CoreState {
                 }
             }
             for series in tenant_content.samples.values() {
-                for time_ms in series.points.keys() {
-                    *self.counted.entry(("sample".into(), *time_ms)).or_default() += 1;
+                for time in series.points.keys() {
+                    *self.counted.entry(("sample".into(), time.as_ms())).or_default() += 1;
                 }
             }
         }

@@ -13,6 +13,7 @@ use tributary_edge::{Options, Sample, SampleDelivery};
 use tributary_model::{Labels, Tenant};
 use tributary_runtime::Clock;
 use tributary_runtime::testing::TokioClock;
+use tributary_time::NanoTimestamp;
 use tributary_traffic::otlp::service_spans;
 
 use crate::damage::core::{Availability, Core, CoreState, Counted, Link, SHARDS};
@@ -37,7 +38,7 @@ pub(crate) struct Snapshot {
     pub(crate) folder: Folder,
     pub(crate) held: CoreState,
     pub(crate) acked: Vec<Acked>,
-    now_ns: u64,
+    now: NanoTimestamp,
     boots: u64,
     segment_bytes: u64,
 }
@@ -65,7 +66,7 @@ pub(crate) fn after_crashes(
             folder: Folder::new(),
             held: CoreState::default(),
             acked: Vec::new(),
-            now_ns: 1_700_000_000_000_000_000,
+            now: NanoTimestamp::from_ns(1_700_000_000_000_000_000),
             boots: 0,
             segment_bytes,
         };
@@ -89,7 +90,7 @@ impl Scenario {
         for (path, bytes) in &snapshot.folder {
             disk.replace(path, bytes.clone()).await.expect("the disk works");
         }
-        let clock = Arc::new(TokioClock::starting_at_ns(snapshot.now_ns));
+        let clock = Arc::new(TokioClock::starting_at(snapshot.now));
         let core = Core::new(snapshot.held.clone());
         Scenario {
             clock,
@@ -146,7 +147,7 @@ impl Scenario {
     }
 
     async fn send(&mut self, process: &EdgeProcess, rng: &mut impl Rng) {
-        let at_ns = self.clock.now_ns();
+        let at_ns = self.clock.now_ns().as_ns();
         let mut counts = Counted::new();
         let resource_spans = (0..rng.gen_range(1..5)).map(|number: u64| {
             let service = SERVICES[rng.gen_range(0..SERVICES.len())];
@@ -168,16 +169,16 @@ impl Scenario {
     }
 
     async fn send_samples(&mut self, process: &EdgeProcess) {
-        let at_ns = self.clock.now_ns();
-        let time_ms = (at_ns / 1_000_000) as i64;
+        let at_ns = self.clock.now_ns().as_ns();
+        let time = NanoTimestamp::from_ns(at_ns).to_timestamp();
         let labels = Labels::from_pairs([("__name__", "up"), ("at", &at_ns.to_string())]);
-        let sample = Sample { labels, time_ms, value: 1.0 };
+        let sample = Sample { labels, time, value: 1.0 };
         process
             .handle
             .ingest_samples(&Tenant::default(), vec![sample], SampleDelivery::WithWindow)
             .await
             .expect("acked");
-        self.acked.push(Acked { at_ns, counts: [(("sample".into(), time_ms), 1)].into() });
+        self.acked.push(Acked { at_ns, counts: [(("sample".into(), time.as_ms()), 1)].into() });
     }
 
     pub(crate) async fn kill(&mut self, process: EdgeProcess) {
@@ -201,7 +202,7 @@ impl Scenario {
             folder,
             held: self.core.held(),
             acked: self.acked.clone(),
-            now_ns: self.clock.now_ns(),
+            now: self.clock.now_ns(),
             boots: self.boots,
             segment_bytes: self.segment_bytes,
         }

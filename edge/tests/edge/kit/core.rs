@@ -11,6 +11,7 @@ use tributary_model::DeltaSet;
 use tributary_proto::{Ack, ProducerId, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_raft::ReplicatedStore;
 use tributary_store::StoreHandle;
+use tributary_time::Timestamp;
 
 use crate::kit::place::NodeDisk;
 use crate::kit::process::Task;
@@ -54,10 +55,11 @@ impl Core {
     }
 
     /// The completeness time of the shard that lags most.
-    pub(crate) fn complete_to_ms(&self) -> i64 {
+    pub(crate) fn complete_to(&self) -> Timestamp {
         let views = self.store.views();
-        let to_ms = views.iter().map(|view| view.completeness().complete_to_ms.unwrap_or(i64::MIN));
-        to_ms.min().expect("there are shards")
+        let times =
+            views.iter().map(|view| view.completeness().complete_to.unwrap_or(Timestamp::MIN));
+        times.min().expect("there are shards")
     }
 
     /// Whether every shard waits for exactly these producers.

@@ -3,21 +3,22 @@
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span};
 use tributary_edge::TraceRequest;
 use tributary_model::Tenant;
+use tributary_time::NanoTimestamp;
 use tributary_traffic::otlp::{self, encode_traces, resource_spans, text};
 
 /// One span of each name, all of a resource with these attributes.
 pub(crate) fn request(
-    now_ns: u64,
+    end: NanoTimestamp,
     names: impl IntoIterator<Item = String>,
     attributes: &[(String, String)],
 ) -> TraceRequest {
-    let spans = names.into_iter().map(|name| span(&name, now_ns));
+    let spans = names.into_iter().map(|name| span(&name, end.as_ns()));
     request_with([resource_spans(attributes.iter().map(|(key, value)| text(key, value)), spans)])
 }
 
 /// One span, in a request that differs from those with other numbers.
-pub(crate) fn numbered_request(now_ns: u64, name: &str, number: u64) -> TraceRequest {
-    request_with([resource_spans([], [numbered_span(name, now_ns, number)])])
+pub(crate) fn numbered_request(end: NanoTimestamp, name: &str, number: u64) -> TraceRequest {
+    request_with([resource_spans([], [numbered_span(name, end.as_ns(), number)])])
 }
 
 /// A request of the default tenant.

@@ -11,6 +11,7 @@ use tributary_model::SPAN_WEIGHT;
 use tributary_receivers::IngestError;
 use tributary_runtime::Clock;
 use tributary_runtime::testing::TokioClock;
+use tributary_time::NanoTimestamp;
 
 use crate::kit::core::Core;
 use crate::kit::place::NodeDisk;
@@ -42,7 +43,7 @@ impl World {
 
     /// Starts with `files` as the disk of the edge.
     pub(crate) async fn start_on(files: Arc<dyn Files>, options: Options, ahead: Duration) -> Self {
-        let clock = Arc::new(TokioClock::starting_at_ns(BASE_NS));
+        let clock = Arc::new(TokioClock::starting_at(NanoTimestamp::from_ns(BASE_NS)));
         clock.set_ahead(ahead);
         let (core, store) = Core::start(&NodeDisk::Memory(MemoryDisk::new())).await;
         let edge =

@@ -24,7 +24,7 @@ async fn goes_on(world: &World, mut sent: u64) {
         world.send(&format!("late {number}")).await.expect("there is capacity");
         sent += 1;
         sleep(Duration::from_secs(5)).await;
-        let lag_ms = world.clock.now_ms() - world.core.complete_to_ms();
+        let lag_ms = (world.clock.now() - world.core.complete_to()).as_ms();
         assert!((0..FLUSHED.as_millis() as i64).contains(&lag_ms), "the lag is {lag_ms} ms");
     }
     sleep(FLUSHED).await;
@@ -63,13 +63,13 @@ async fn the_watermark_advances_when_the_clock_has_reached_it() {
     let world = World::start_ahead(options(), Duration::from_secs(100)).await;
     sleep(Duration::from_secs(15)).await;
     world.clock.set_ahead(Duration::ZERO);
-    let watermark_ms = world.core.complete_to_ms();
+    let watermark = world.core.complete_to();
     world.send("late").await.expect("there is capacity");
     sleep(Duration::from_secs(60)).await;
-    assert_eq!((world.core.complete_to_ms(), world.counted().await), (watermark_ms, 1));
+    assert_eq!((world.core.complete_to(), world.counted().await), (watermark, 1));
     world.send("late as well").await.expect("there is capacity");
     sleep(Duration::from_secs(60)).await;
-    assert!(world.core.complete_to_ms() > watermark_ms);
+    assert!(world.core.complete_to() > watermark);
     assert_eq!(world.counted().await, 2);
     world.end().await;
 }

@@ -12,6 +12,7 @@ use tributary_edge::{Options, TraceRequest};
 use tributary_model::{Signal, Tenant};
 use tributary_receivers::{Consumer, IngestError, MemoryLimits};
 use tributary_runtime::Clock;
+use tributary_time::NanoTimestamp;
 
 use crate::kit::requests::request;
 use crate::kit::world::{FLUSHED, World};
@@ -82,7 +83,8 @@ async fn a_backfill_is_flushed_before_its_windows_fill_the_memory() {
     let backfill = async |hours: Range<u64>| {
         for hour in hours {
             let names = (0..100).map(|name| format!("span {name}"));
-            let late = request(world.clock.now_ns() - hour * HOUR_NS, names, &[]);
+            let end = NanoTimestamp::from_ns(world.clock.now_ns().as_ns() - hour * HOUR_NS);
+            let late = request(end, names, &[]);
             world.edge.ingest(late).await.expect("there is capacity");
             sleep(Duration::from_millis(50)).await;
         }

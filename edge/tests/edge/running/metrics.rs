@@ -13,6 +13,7 @@ use tributary_edge::{Edge, EdgeHandle, Options};
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_runtime::testing::TokioClock;
 use tributary_runtime::{Clock, Metric};
+use tributary_time::NanoTimestamp;
 use tributary_traffic::otlp::resource_spans;
 
 use crate::kit::process::{Task, identity};
@@ -61,7 +62,7 @@ async fn open_windows_are_measured_once_a_second_at_most() {
 #[tokio::test(start_paused = true)]
 async fn spans_that_end_before_they_begin_are_counted() {
     let world = World::start(Options::default()).await;
-    let now = world.clock.now_ns();
+    let now = world.clock.now_ns().as_ns();
     let starting_at = |start_time_unix_nano| Span { start_time_unix_nano, ..span("", now) };
     let request = request_with([resource_spans([], [now + 1, now, now - 1].map(starting_at))]);
     world.edge.ingest(request.clone()).await.expect("is acked");
@@ -75,7 +76,7 @@ async fn spans_that_end_before_they_begin_are_counted() {
 #[tokio::test(start_paused = true)]
 async fn metrics_follow_a_request_from_the_queue_to_its_shard() {
     let (answering, is_answering) = watch::channel(false);
-    let clock = Arc::new(TokioClock::starting_at_ns(BASE_NS));
+    let clock = Arc::new(TokioClock::starting_at(NanoTimestamp::from_ns(BASE_NS)));
     let files = Arc::new(MemoryDisk::new());
     let shards = Arc::new(Silent(is_answering));
     let opened = Edge::open(Options::default(), identity(1, 1), files, clock.clone(), shards).await;

@@ -21,6 +21,7 @@ use tributary_access::{Access, Limits, Retention, TenantRegistry, TenantSpec};
 use tributary_edge::Options;
 use tributary_model::{DeltaSet, METRIC_NAME, OtlpMetrics, Signal, Tenant};
 use tributary_receivers::{Consumer, ExportRequest, IngestError, MemoryLimits, PartialSuccess};
+use tributary_time::Millis;
 use tributary_traffic::otlp::{self, text};
 use tributary_traffic::protobuf::field;
 
@@ -28,7 +29,6 @@ use crate::kit::world::{BASE_NS, FLUSHED, World};
 
 const DELTA: i32 = 1;
 const CUMULATIVE: i32 = 2;
-const DAY_MS: u64 = 86_400_000;
 /// The default size of a Collector's batches, as pods times the points of each.
 const PODS: usize = 128;
 const ROUTES: usize = 64;
@@ -155,7 +155,7 @@ async fn a_point_that_is_older_than_the_retention_is_rejected_visibly() {
     let access = options.access.clone();
     let world = World::start(options).await;
     let aged = |days: u64| NumberDataPoint {
-        time_unix_nano: BASE_NS - days * DAY_MS * 1_000_000,
+        time_unix_nano: BASE_NS - days * 86_400 * 1_000_000_000,
         ..point("a")
     };
     let request = block(&resource(&[]), &gauge("queue", vec![aged(3), aged(1)]));
@@ -213,14 +213,15 @@ fn options(limits: Limits) -> Options {
     let otlp_metrics = Some(OtlpMetrics { promote_resource_attributes, ..OtlpMetrics::default() });
     let spec = TenantSpec { limits, otlp_metrics, ..TenantSpec::default() };
     let options = Options::default();
+    let day_ms = Millis::DAY.as_ms() as u64;
     options.access.offer(&Arc::new(TenantRegistry {
         tenants: [(Tenant::default(), spec)].into(),
         default_retention: Some(Retention {
-            raw_ms: Some(DAY_MS),
+            raw_ms: Some(day_ms),
             minutes_ms: Some(0),
-            hours_ms: Some(2 * DAY_MS),
+            hours_ms: Some(2 * day_ms),
             exemplars_ms: None,
-            samples_ms: Some(2 * DAY_MS),
+            samples_ms: Some(2 * day_ms),
         }),
         ..TenantRegistry::first()
     }));

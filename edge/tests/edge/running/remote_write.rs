@@ -15,8 +15,9 @@ use tributary_prometheus::{Version, encode_write_request};
 use tributary_proto::link::{ElectReplicas, ElectedReplicas};
 use tributary_proto::{ProducerMessage, ReplicaElector, ShardId};
 use tributary_receivers::{WriteConsumer, WriteFormat, WriteRequest};
-use tributary_runtime::{Clock, DAY_MS};
+use tributary_runtime::Clock;
 use tributary_store::{RetentionCutoffs, SetRetention};
+use tributary_time::{Millis, Timestamp};
 
 use crate::kit::world::{FLUSHED, World};
 
@@ -37,10 +38,10 @@ async fn start() -> (World, RemoteWrite) {
 }
 
 /// A request to the OTLP/HTTP port, with a sample of `up` for each pair and replica.
-fn request(time_ms: i64, senders: &[(&str, &str)]) -> WriteRequest {
+fn request(time: Timestamp, senders: &[(&str, &str)]) -> WriteRequest {
     let series = senders.iter().map(|&(pair, replica)| {
         let labels = [("__name__", "up"), ("__replica__", replica), ("cluster", pair)];
-        (Labels::from_pairs(labels), vec![(time_ms, 1.0.into())])
+        (Labels::from_pairs(labels), vec![(time, 1.0.into())])
     });
     WriteRequest {
         tenant: Tenant::default(),
@@ -69,7 +70,7 @@ async fn each_scrape_of_an_ha_pair_arrives_once_after_an_outage_of_hours() {
     let (world, consumer) = start().await;
     world.core.set_silent(true);
     for scrape in 0..4 {
-        let now_ms = world.clock.now_ms();
+        let now = world.clock.now();
         // An exporter has its own label `cluster`, and its series is at any place in a request.
         let mut requests = [[("prod", "a"), ("logs", "a")], [("logs", "b"), ("prod", "b")]];
         if scrape % 2 == 1 {
@@ -78,7 +79,10 @@ async fn each_scrape_of_an_ha_pair_arrives_once_after_an_outage_of_hours() {
             }
         }
         for (offset_ms, senders) in (0..).zip(requests) {
-            consumer.write(request(now_ms + offset_ms, &senders)).await.expect("is acked");
+            consumer
+                .write(request(now + Millis::from_ms(offset_ms), &senders))
+                .await
+                .expect("is acked");
         }
         sleep(Duration::from_secs(15)).await;
     }
@@ -92,8 +96,8 @@ async fn each_scrape_of_an_ha_pair_arrives_once_after_an_outage_of_hours() {
 }
 
 /// Writes a sample of the pair `prod`, and waits for its flush.
-async fn scrape(consumer: &RemoteWrite, time_ms: i64) {
-    consumer.write(request(time_ms, &[("prod", "a")])).await.expect("is acked");
+async fn scrape(consumer: &RemoteWrite, time: Timestamp) {
+    consumer.write(request(time, &[("prod", "a")])).await.expect("is acked");
     sleep(Duration::from_secs(3)).await;
 }
 
@@ -110,9 +114,9 @@ fn batches_with_labels(world: &World) -> Vec<bool> {
 #[tokio::test(start_paused = true)]
 async fn the_labels_of_a_series_are_sent_once_for_each_day() {
     let (world, consumer) = start().await;
-    let noon_ms = world.clock.now_ms() / DAY_MS * DAY_MS - 3 * DAY_MS / 2;
-    for offset_ms in [0, 1, DAY_MS, DAY_MS + 1, 2] {
-        scrape(&consumer, noon_ms + offset_ms).await;
+    let noon = world.clock.now().floor(Millis::DAY) - 3 * Millis::DAY / 2;
+    for (days, ms) in [(0, 0), (0, 1), (1, 0), (1, 1), (0, 2)] {
+        scrape(&consumer, noon + Millis::from_days(days) + Millis::from_ms(ms)).await;
     }
     assert_eq!(batches_with_labels(&world), [true, false, true, false, false]);
     assert_eq!(stored(&world).await, [("cluster=prod region=eu".into(), 5)].into());
@@ -122,14 +126,14 @@ async fn the_labels_of_a_series_are_sent_once_for_each_day() {
 #[tokio::test(start_paused = true)]
 async fn batches_that_queue_up_in_an_outage_have_their_labels() {
     let (world, consumer) = start().await;
-    let noon_ms = world.clock.now_ms() / DAY_MS * DAY_MS - DAY_MS / 2;
+    let noon = world.clock.now().floor(Millis::DAY) - Millis::DAY / 2;
     for (offset_ms, is_silent) in (0..).zip([false, true, true, true]) {
         world.core.set_silent(is_silent);
-        scrape(&consumer, noon_ms + offset_ms).await;
+        scrape(&consumer, noon + Millis::from_ms(offset_ms)).await;
     }
     world.core.set_silent(false);
     sleep(FLUSHED).await;
-    scrape(&consumer, noon_ms + 4).await;
+    scrape(&consumer, noon + Millis::from_ms(4)).await;
     assert_eq!(batches_with_labels(&world), [true, false, true, true, false]);
     assert_eq!(stored(&world).await, [("cluster=prod region=eu".into(), 5)].into());
     world.end().await;
@@ -138,16 +142,16 @@ async fn batches_that_queue_up_in_an_outage_have_their_labels() {
 #[tokio::test(start_paused = true)]
 async fn labels_are_sent_again_if_the_shard_has_dropped_the_samples_that_had_them() {
     let (world, consumer) = start().await;
-    let noon_ms = world.clock.now_ms() / DAY_MS * DAY_MS - DAY_MS / 2;
+    let noon = world.clock.now().floor(Millis::DAY) - Millis::DAY / 2;
     // The edge does not know of this cutoff.
     let cutoffs =
-        RetentionCutoffs { samples_ms: noon_ms + DAY_MS / 2, ..RetentionCutoffs::default() };
+        RetentionCutoffs { samples: noon + Millis::DAY / 2, ..RetentionCutoffs::default() };
     for shard in (0..world.core.store.shards()).map(ShardId) {
         let retention = SetRetention { tenant: Tenant::default().as_str().into(), cutoffs };
         world.core.store.propose(shard, retention).await.expect("is applied");
     }
     for offset_ms in [0, 1, 2] {
-        scrape(&consumer, noon_ms + offset_ms).await;
+        scrape(&consumer, noon + Millis::from_ms(offset_ms)).await;
     }
     assert_eq!(batches_with_labels(&world), [true; 3]);
     assert_eq!(stored(&world).await, BTreeMap::new());
@@ -157,9 +161,9 @@ async fn labels_are_sent_again_if_the_shard_has_dropped_the_samples_that_had_the
 #[tokio::test(start_paused = true)]
 async fn an_import_to_the_api_port_passes_elections_and_gets_no_external_labels() {
     let (world, consumer) = start().await;
-    let now_ms = world.clock.now_ms();
-    consumer.write(request(now_ms, &[("prod", "a")])).await.expect("is acked");
-    let live = request(now_ms - 1000, &[("prod", "b")]);
+    let now = world.clock.now();
+    consumer.write(request(now, &[("prod", "a")])).await.expect("is acked");
+    let live = request(now - Millis::SECOND, &[("prod", "b")]);
     let import = WriteRequest { is_import: true, adds_external_labels: false, ..live };
     consumer.write(import).await.expect("is acked");
     let expected = ["cluster=prod", "cluster=prod region=eu"].map(|labels| (labels.to_owned(), 1));
@@ -187,7 +191,9 @@ async fn requests_that_store_nothing_count_against_the_rate() {
         let consumer = RemoteWrite::new(world.edge.clone(), Arc::new(NoCores));
         consumer.admit(&Tenant::default()).expect("nothing was sent");
         let format = WriteFormat { is_zstd: true, ..WriteFormat::default() };
-        let _ = consumer.write(WriteRequest { format, body: body.into(), ..request(0, &[]) }).await;
+        let _ = consumer
+            .write(WriteRequest { format, body: body.into(), ..request(Timestamp::EPOCH, &[]) })
+            .await;
         let error = consumer.admit(&Tenant::default()).expect_err("above the rate");
         assert!(error.to_string().contains("samples a second"), "{error}");
         world.end().await;

@@ -9,19 +9,20 @@ use tributary_disk::memory::MemoryDisk;
 use tributary_edge::{BootIdentity, Edge, EdgeError, Options};
 use tributary_proto::{EdgeId, ProducerId};
 use tributary_runtime::testing::ManualClock;
+use tributary_time::Timestamp;
 
 use crate::kit::core::Core;
 use crate::kit::place::NodeDisk;
 use crate::kit::process::{EdgeProcess, identity};
 
 const ID_FILE: &str = "edge/edge-id";
-const NOW_MS: i64 = 1_700_000_000_000;
+const NOW: Timestamp = Timestamp::from_secs(1_700_000_000);
 
 /// Runs the edge for a minute. Afterwards the shards must wait only for this start of the edge 1.
 async fn run_as_edge_1(disk: &MemoryDisk, drawn: BootIdentity, core: &Arc<Core>) {
     let expected = ProducerId { edge: EdgeId([1; 16]), boot: drawn.boot };
     let files = Arc::new(disk.clone());
-    let clock = Arc::new(ManualClock::at_ms(NOW_MS));
+    let clock = Arc::new(ManualClock::at(NOW));
     let edge = EdgeProcess::start(Options::default(), drawn, files, clock, core.clone()).await;
     tokio::time::sleep(Duration::from_secs(60)).await;
     edge.task.stop().await;
@@ -53,7 +54,7 @@ async fn an_id_that_cannot_be_read_is_not_drawn_anew() {
     disk.replace(ID_FILE, "7\n".into()).await.expect("written");
     let (core, _store) = Core::start(&NodeDisk::Memory(MemoryDisk::new())).await;
     let files = Arc::new(disk.clone());
-    let clock = Arc::new(ManualClock::at_ms(NOW_MS));
+    let clock = Arc::new(ManualClock::at(NOW));
     let opened = Edge::open(Options::default(), identity(1, 1), files, clock, core).await;
     let Err(refused @ EdgeError::Disk(_)) = opened.map(drop) else { panic!("it is refused") };
     let refused = refused.to_string();

@@ -8,6 +8,7 @@ use tributary_disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_edge::{Options, TraceRequest};
 use tributary_model::{SPAN_WEIGHT, Tenant};
 use tributary_receivers::IngestError;
+use tributary_time::NanoTimestamp;
 
 use crate::kit::requests::numbered_request;
 use crate::kit::world::{BASE_NS, FLUSHED, World};
@@ -28,7 +29,7 @@ async fn shown(world: &World) -> Vec<(String, u64)> {
 }
 
 fn request(name: &str, number: u64) -> TraceRequest {
-    numbered_request(BASE_NS, name, number)
+    numbered_request(NanoTimestamp::from_ns(BASE_NS), name, number)
 }
 
 #[tokio::test(start_paused = true)]

@@ -13,15 +13,16 @@ use tributary_disk::{File, Files, Lock};
 use tributary_edge::{EdgeHandle, Options};
 use tributary_runtime::Clock;
 use tributary_runtime::testing::TokioClock;
+use tributary_time::{Millis, NanoTimestamp};
 
 use crate::kit::requests::numbered_request;
 use crate::kit::world::{FLUSHED, World};
 
 const SYNC: Duration = Duration::from_millis(50);
-const WINDOW_MS: i64 = 10_000;
+const WINDOW: Millis = Millis::from_secs(10);
 /// Time for the current iteration of the edge's loop, the flush, and the records about earlier
 /// flushes.
-const BOUND_MS: i64 = 1_000;
+const BOUND: Millis = Millis::SECOND;
 
 /// A disk in memory, and the time that a sync takes on it for each path.
 struct SlowDisk(MemoryDisk, fn(&str) -> Duration);
@@ -129,7 +130,7 @@ async fn keep_sending(
 async fn windows_are_flushed_on_time_while_a_request_always_waits() {
     let began = Instant::now();
     let options = Options { segment_bytes: 64 << 10, ..Options::default() };
-    let grace_ms = options.grace.as_millis() as i64;
+    let grace = Millis::from_duration(options.grace);
     let files = Arc::new(SlowDisk(MemoryDisk::new(), |_| SYNC));
     let world = World::start_on(files, options, Duration::ZERO).await;
     let acked = Arc::new(AtomicU64::new(0));
@@ -146,12 +147,12 @@ async fn windows_are_flushed_on_time_while_a_request_always_waits() {
     while began.elapsed() < Duration::from_secs(60) {
         // Not a multiple of anything else, so that all phases are looked at.
         sleep(Duration::from_millis(237)).await;
-        let due_ms = world.clock.now_ms() - WINDOW_MS - grace_ms - BOUND_MS;
-        let complete_to_ms = world.core.complete_to_ms();
+        let due = world.clock.now() - WINDOW - grace - BOUND;
+        let complete_to = world.core.complete_to();
         assert!(
-            complete_to_ms >= due_ms,
+            complete_to >= due,
             "{} ms behind at {:?}",
-            due_ms - complete_to_ms,
+            (due - complete_to).as_ms(),
             began.elapsed()
         );
     }
@@ -176,8 +177,8 @@ async fn requests_do_not_wait_while_a_flush_is_stored() {
     while world.metrics().flushes.get() < 4 {
         let began = Instant::now();
         // Some of these spans belong to the windows of the flush that is being stored.
-        let end_ns = world.clock.now_ns() - sent % 2 * 9_000_000_000;
-        world.edge.ingest(numbered_request(end_ns, "", sent)).await.expect("it is acked");
+        let end = NanoTimestamp::from_ns(world.clock.now_ns().as_ns() - sent % 2 * 9_000_000_000);
+        world.edge.ingest(numbered_request(end, "", sent)).await.expect("it is acked");
         assert!(began.elapsed() < 10 * SYNC, "request {sent} took {:?}", began.elapsed());
         sent += 1;
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use tributary_model::{Duration, EdgeScope, Feed, Tenant};
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_proto::{Timeline, node};
+use tributary_time::Timestamp;
 
 use super::Field;
 use super::messages::{DocumentChange, FailedRelease, Numbers, Strings};
@@ -22,6 +23,7 @@ unchanged!(bool, u32, u64, i64, f64, String, Bytes, CoreMember);
 stored_field!(u16 as u32, |value| (*value).into(), |field| field.try_into().ok());
 stored_field!(Arc<str> as String, |value| value.to_string(), |field| Some(field.into()));
 stored_field!(Duration as u64, |value| value.as_ms(), |ms| Some(Duration::ms(ms)));
+stored_field!(Timestamp as i64, |time| time.as_ms(), |ms| Some(Timestamp::from_ms(ms)));
 stored_field!(Feed as Bytes, |feed| feed.encode().into(), |encoded| Feed::decode(&encoded).ok());
 stored_field!(Timeline as u32, |timeline| timeline.0, |number| Some(Timeline(number)));
 stored_field!(Levels as Option<Levels>, |value| Some(*value), |required| required);

@@ -69,13 +69,18 @@ macro_rules! stored_field {
 }
 
 /// Implements [`Stored`] for a struct whose message has the same fields.
+/// `created as created_ms` maps a field to one that has another name in the message.
 #[macro_export]
 macro_rules! stored_struct {
-    ($name:ident { $($field:ident),* }) => {
+    ($name:ident { $($field:ident $(as $stored:ident)?),* }) => {
+        $crate::stored_struct!(@names $name { $([$field $($stored)? $field]),* });
+    };
+    // The second name is the one after `as` if there was one, and otherwise repeats the first.
+    (@names $name:ident { $([$field:ident $stored:ident $($unused:ident)?]),* }) => {
         $crate::stored_struct!(
             $name,
-            |value| messages::$name { $($field: value.$field.to_field()),* },
-            |message| Some($name { $($field: Field::from_field(message.$field)?),* })
+            |value| messages::$name { $($stored: value.$field.to_field()),* },
+            |message| Some($name { $($field: Field::from_field(message.$stored)?),* })
         );
     };
     ($name:ident, $($conversions:tt)*) => {
@@ -100,7 +105,21 @@ macro_rules! stored_struct {
 #[macro_export]
 macro_rules! stored_enum {
     (
-        $name:ident in $module:ident { $($variant:ident { $($field:ident),* },)* }
+        $name:ident in $module:ident {
+            $($variant:ident { $($field:ident $(as $stored:ident)?),* },)*
+        }
+        $(wrapping $($wrapper:ident),*)?
+    ) => {
+        $crate::stored_enum!(
+            @names $name in $module { $($variant { $([$field $($stored)? $field]),* },)* }
+            $(wrapping $($wrapper),*)?
+        );
+    };
+    // The second name is the one after `as` if there was one, and otherwise repeats the first.
+    (
+        @names $name:ident in $module:ident {
+            $($variant:ident { $([$field:ident $stored:ident $($unused:ident)?]),* },)*
+        }
         $(wrapping $($wrapper:ident),*)?
     ) => {
         const _: () = {
@@ -111,12 +130,12 @@ macro_rules! stored_enum {
                 |value| messages::$name {
                     kind: Some(match value {
                         $($name::$variant { $($field),* } =>
-                            Kind::$variant(messages::$variant { $($field: $field.to_field()),* }),)*
+                            Kind::$variant(messages::$variant { $($stored: $field.to_field()),* }),)*
                         $($($name::$wrapper(inner) => Kind::$wrapper(inner.to_field()),)*)?
                     }),
                 },
                 |message| Some(match message.kind? {
-                    $(Kind::$variant(messages::$variant { $($field),* }) =>
+                    $(Kind::$variant(messages::$variant { $($stored: $field),* }) =>
                         $name::$variant { $($field: Field::from_field($field)?),* },)*
                     $($(Kind::$wrapper(inner) => $name::$wrapper(Field::from_field(inner)?),)*)?
                 })

@@ -6,6 +6,7 @@ use tributary_model::{
     TailSampling, Tenant,
 };
 use tributary_span_names::{ServiceTemplates, Template, TemplateChanges, TemplateState};
+use tributary_time::Timestamp;
 
 use crate::cardinality::{Restrictions, TemplateMode, TenantTemplates};
 use crate::key::{Key, Role, Scope};
@@ -28,7 +29,7 @@ stored_struct!(TenantRegistry {
 stored_struct!(Restrictions { is_full, labels, sampled_services });
 stored_struct!(TenantTemplates { by_service });
 stored_struct!(ServiceTemplates { by_text });
-stored_struct!(Template { state, word_wildcards, added_ms });
+stored_struct!(Template { state, word_wildcards, added as added_ms });
 stored_struct!(TemplateChanges { put, removed, is_by_operator });
 stored_struct!(TenantSpec {
     revision,
@@ -116,7 +117,7 @@ stored_struct!(Rename { from, to });
 stored_struct!(SpanFilter { service, span_name, span_kind, attributes });
 stored_struct!(Sampling { attribute, services, min_probability });
 stored_struct!(AttributeSum { name, attribute, labels, keep, drop });
-stored_struct!(Key { name, role, created_ms, expires_ms });
+stored_struct!(Key { name, role, created as created_ms, expires as expires_ms });
 stored_enum!(Role in role {
     Tenants { tenants, scopes },
     Operator { is_read_only },
@@ -134,7 +135,7 @@ stored_field!(Tenant as String, |tenant| tenant.to_string(), |name| Tenant::new(
 stored_field!(Fingerprint as String, |hash| hash.to_string(), |digits| digits.try_into().ok());
 stored_field!(Scope as String, |scope| scope.word().into(), |word| Scope::named(&word));
 stored_field!(Cutover as String, |cutover| cutover.to_string(), |text| text.parse().ok());
-stored_field!(Date as i64, |date| date.0, |time_ms| Some(Date(time_ms)));
+stored_field!(Date as i64, |date| date.0.as_ms(), |ms| Some(Date(Timestamp::from_ms(ms))));
 stored_field!(
     PriceList as Vec<tributary_proto::metadata::ModelPrice>,
     |list| list.0.iter().map(Field::to_field).collect(),

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tributary_access::TenantRegistry;
+use tributary_time::Timestamp;
 
 pub use self::event::AuditEvent;
 pub use self::owner::AuditOwner;
@@ -40,7 +41,7 @@ pub(crate) struct AuditSection {
 pub struct AuditRecord {
     /// A random id, by which an outcome finds its intent, and a repeated command its record.
     pub id: u64,
-    pub time_ms: i64,
+    pub time: Timestamp,
     pub actor: Actor,
     pub event: AuditEvent,
     /// The outcome of the action: `None` while only the intent is known, an empty text if it has
@@ -90,7 +91,7 @@ impl AuditLog {
             .flat_map(|section| section.records.iter().rev())
             .map(|record| &**record)
             .collect();
-        records.sort_by_key(|record| std::cmp::Reverse(record.time_ms));
+        records.sort_by_key(|record| std::cmp::Reverse(record.time));
         records
     }
 
@@ -165,7 +166,13 @@ mod tests {
         let section = AuditOwner::from_name(section).unwrap();
         let actor = Actor { name: "key:a".into(), address: "::1".into(), section };
         let event = AuditEvent::new("series.delete", "é".repeat(5000));
-        AuditRecord { id, time_ms: id as i64, actor, event, error: error.map(Into::into) }
+        AuditRecord {
+            id,
+            time: Timestamp::from_ms(id as i64),
+            actor,
+            event,
+            error: error.map(Into::into),
+        }
     }
 
     #[test]

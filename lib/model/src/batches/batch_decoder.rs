@@ -21,15 +21,14 @@ impl BatchDecoder {
     /// earlier batch had the labels.
     pub fn decode(&mut self, batch: &[u8]) -> Result<DeltaSet, DecodeError> {
         let content = DeltaSet::decode_with(batch, |tenant, id, points| {
-            let labels_on_day = |(time_ms, _): &Point| {
-                self.labels.get(&(tenant.clone(), id, day_of(*time_ms))).cloned()
-            };
+            let labels_on_day =
+                |(time, _): &Point| self.labels.get(&(tenant.clone(), id, day_of(*time))).cloned();
             points.iter().map(labels_on_day).collect::<Option<Vec<_>>>()?.pop()
         })?;
         for (tenant, tenant_content) in &content.tenants {
             for (id, series) in &tenant_content.samples {
-                for time_ms in series.points.keys() {
-                    let key = (tenant.clone(), *id, day_of(*time_ms));
+                for time in series.points.keys() {
+                    let key = (tenant.clone(), *id, day_of(*time));
                     self.labels.entry(key).or_insert_with(|| series.labels.clone());
                 }
             }

@@ -9,6 +9,8 @@
 
 use std::collections::BTreeMap;
 
+use tributary_time::Timestamp;
+
 use crate::batches::references::{REFERENCE_BYTES, ReferenceCoder};
 use crate::batches::section::{DELTA_SET_V1, FILTERED, Section, WITH_REFERENCES, sections};
 use crate::codec::{DecodeError, Writer};
@@ -93,12 +95,12 @@ impl<'a> BatchWriter<'a> {
     }
 
     pub fn add_window(&mut self, end: WindowEnd, delta: &Delta) {
-        self.add_item(end.0, |w| delta.encode(w));
+        self.add_item(end.timestamp(), |w| delta.encode(w));
     }
 
     /// Adds a window whose delta [`Delta::encode`] has already encoded.
     pub fn add_encoded_window(&mut self, end: WindowEnd, delta: &[u8]) {
-        self.add_item(end.0, |w| w.raw(delta));
+        self.add_item(end.timestamp(), |w| w.raw(delta));
     }
 
     /// Writes the samples of the current tenant. The rows must be sorted by series, and within a
@@ -131,8 +133,8 @@ impl<'a> BatchWriter<'a> {
 
     fn add_samples(&mut self, labels: &[u8], points: &[Point]) {
         self.begin_definition(labels);
-        for (time_ms, value) in points {
-            self.add_item(*time_ms, |w| value.encode(w));
+        for (time, value) in points {
+            self.add_item(*time, |w| value.encode(w));
         }
     }
 
@@ -152,14 +154,14 @@ impl<'a> BatchWriter<'a> {
         }
     }
 
-    fn add_item(&mut self, time_ms: i64, write: impl FnOnce(&mut Writer)) {
+    fn add_item(&mut self, time: Timestamp, write: impl FnOnce(&mut Writer)) {
         if self.is_full() {
             self.end_batch();
         }
         let before = self.items.content.len();
-        let day = Some(day_of(time_ms));
+        let day = Some(day_of(time));
         let w = self.items.push();
-        w.signed(time_ms);
+        w.signed(time.as_ms());
         write(w);
         self.bytes += w.len() - before;
         if std::mem::replace(&mut self.day, day) != day {

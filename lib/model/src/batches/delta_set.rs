@@ -10,6 +10,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_time::Timestamp;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::batches::section::{DELTA_SET_V1, Section, sections};
@@ -49,8 +50,8 @@ pub struct GroupContent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeriesContent {
     pub labels: Labels,
-    /// Values by timestamp in milliseconds.
-    pub points: BTreeMap<i64, SampleValue>,
+    /// Values by timestamp.
+    pub points: BTreeMap<Timestamp, SampleValue>,
 }
 
 impl DeltaSet {
@@ -182,13 +183,13 @@ impl TenantContent {
 
     /// Adds a sample. Returns false if there already is another value with this timestamp, which is
     /// then kept.
-    pub fn sample(&mut self, tenant: &Tenant, labels: Labels, time_ms: i64, value: f64) -> bool {
+    pub fn sample(&mut self, tenant: &Tenant, labels: Labels, time: Timestamp, value: f64) -> bool {
         let series = self
             .samples
             .entry(SeriesId::from_labels(tenant, &labels))
             .or_insert_with(|| SeriesContent { labels, points: BTreeMap::new() });
         let value = SampleValue::from(value);
-        *series.points.entry(time_ms).or_insert(value.clone()) == value
+        *series.points.entry(time).or_insert(value.clone()) == value
     }
 
     fn merge(&mut self, other: TenantContent) {
@@ -204,8 +205,8 @@ impl TenantContent {
                     slot.insert(theirs);
                 }
                 Entry::Occupied(mut slot) => {
-                    for (time_ms, value) in theirs.points {
-                        slot.get_mut().points.entry(time_ms).or_insert(value);
+                    for (time, value) in theirs.points {
+                        slot.get_mut().points.entry(time).or_insert(value);
                     }
                 }
             }
@@ -230,8 +231,8 @@ impl TenantContent {
         for series in self.samples.values() {
             series.labels.encode(w);
             w.varint(series.points.len() as u64);
-            for (time_ms, value) in &series.points {
-                w.signed(*time_ms);
+            for (time, value) in &series.points {
+                w.signed(time.as_ms());
                 value.encode(w);
             }
         }

@@ -1,5 +1,6 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
+use tributary_time::{Millis, Timestamp};
 
 use super::*;
 use crate::codec::hex;
@@ -8,7 +9,7 @@ use crate::codec::hex;
 type Part = (u8, u8, u8, i64, u64);
 
 fn layouts() -> [Layout; 2] {
-    let coarse = Layout::new(60_000, vec![1_000, 1_000_000]).expect("ascends");
+    let coarse = Layout::new(Millis::MINUTE, vec![1_000, 1_000_000]).expect("ascends");
     [Layout::default(), coarse]
 }
 
@@ -24,7 +25,7 @@ fn content(parts: &[Part]) -> DeltaSet {
         let tenant_content = content.tenant(&tenant);
         let labels = Labels::from_pairs([("__name__", format!("m{number}"))]);
         // The value depends on the time only, so no two samples conflict.
-        tenant_content.sample(&tenant, labels, window, window as f64);
+        tenant_content.sample(&tenant, labels, Timestamp::from_ms(window), window as f64);
         let group = group(number);
         let id = group.id(&tenant);
         let windows = BTreeMap::new();
@@ -33,7 +34,7 @@ fn content(parts: &[Part]) -> DeltaSet {
             .groups
             .entry(id)
             .or_insert(GroupContent { group, windows });
-        let end = WindowEnd(window * i64::from(layout.window_ms()));
+        let end = WindowEnd(window * layout.window_width().as_ms());
         let delta = group_content.windows.entry(end).or_default();
         delta.observe(layout, duration_ns);
     }
@@ -97,9 +98,10 @@ fn first_value_of_a_timestamp_is_kept() {
     let tenant = Tenant::default();
     let labels = || Labels::from_pairs([("__name__", "up")]);
     let mut content = TenantContent::default();
-    assert!(content.sample(&tenant, labels(), 1, 1.0));
-    assert!(content.sample(&tenant, labels(), 1, 1.0));
-    assert!(!content.sample(&tenant, labels(), 1, 0.0));
+    let time = Timestamp::from_ms(1);
+    assert!(content.sample(&tenant, labels(), time, 1.0));
+    assert!(content.sample(&tenant, labels(), time, 1.0));
+    assert!(!content.sample(&tenant, labels(), time, 0.0));
 }
 
 #[test]

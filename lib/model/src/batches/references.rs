@@ -9,6 +9,8 @@
 //! A reference with one sample takes about 19 bytes, of which 12 are a hash. Compression would gain
 //! little, so the encoding is compact by itself.
 
+use tributary_time::Timestamp;
+
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::Limit;
 use crate::sample::{Point, SeriesId};
@@ -21,7 +23,7 @@ pub const REFERENCE_BYTES: usize = size_of::<SeriesId>();
 #[derive(Default)]
 pub(super) struct ReferenceCoder {
     id: u128,
-    time_ms: i64,
+    time: Timestamp,
 }
 
 impl ReferenceCoder {
@@ -30,8 +32,9 @@ impl ReferenceCoder {
         w.u8(shared as u8);
         w.raw(&id.0.to_be_bytes()[shared as usize..]);
         w.varint_u64(points.len() as u64);
-        for (time_ms, value) in points {
-            w.signed(time_ms.wrapping_sub(std::mem::replace(&mut self.time_ms, *time_ms)));
+        for (time, value) in points {
+            let before = std::mem::replace(&mut self.time, *time);
+            w.signed(time.as_ms().wrapping_sub(before.as_ms()));
             value.encode_short(w);
         }
     }
@@ -60,8 +63,8 @@ impl ReferenceCoder {
         }
         points.clear();
         for _ in 0..count {
-            self.time_ms = self.time_ms.wrapping_add(r.signed()?);
-            points.push((self.time_ms, SampleValue::decode_short(r)?));
+            self.time = Timestamp::from_ms(self.time.as_ms().wrapping_add(r.signed()?));
+            points.push((self.time, SampleValue::decode_short(r)?));
         }
         Ok(SeriesId(self.id))
     }

@@ -1,5 +1,6 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
+use tributary_time::{Millis, Timestamp};
 
 use super::*;
 use crate::codec::hex;
@@ -8,7 +9,9 @@ use crate::{
     RequestSamplesBuilder, SampleRow, Tenant, is_mostly_references, sections,
 };
 
-const DAY_MS: i64 = 86_400_000;
+fn at(ms: i64) -> Timestamp {
+    Timestamp::from_ms(ms)
+}
 
 /// A request with a series of the metric `up` for each list of points.
 fn request(tenant: &str, series: &[Vec<Point>]) -> RequestSamples {
@@ -52,7 +55,7 @@ fn series() -> impl Strategy<Value = Vec<Vec<Point>>> {
         (0..4u64).prop_map(|low| SampleValue::Float(f64::INFINITY.to_bits() + low)),
         Just(SampleValue::from(&histogram)),
     ];
-    vec(vec((prop_oneof![0..4i64, any::<i64>()], value), 1..4), 1..8)
+    vec(vec((prop_oneof![0..4i64, any::<i64>()].prop_map(at), value), 1..4), 1..8)
 }
 
 proptest! {
@@ -80,18 +83,21 @@ proptest! {
 
 #[test]
 fn a_reference_needs_the_labels_for_its_tenant_and_its_day() {
-    let sample = |tenant, time_ms| [request(tenant, &[vec![(time_ms, 1.0.into())]])];
+    let sample = |tenant, time| [request(tenant, &[vec![(time, 1.0.into())]])];
     let mut decoder = BatchDecoder::default();
-    decoded(&mut decoder, &batches(&sample("a", 1), |_| false));
+    decoded(&mut decoder, &batches(&sample("a", at(1)), |_| false));
     let mut resolves =
-        |tenant, time_ms| decoder.decode(&batches(&sample(tenant, time_ms), |_| true)[0]).is_ok();
-    assert!(resolves("a", DAY_MS) && !resolves("a", DAY_MS + 1) && !resolves("b", 1));
+        |tenant, time| decoder.decode(&batches(&sample(tenant, time), |_| true)[0]).is_ok();
+    let midnight = Timestamp::EPOCH + Millis::DAY;
+    assert!(
+        resolves("a", midnight) && !resolves("a", midnight + Millis::ONE) && !resolves("b", at(1))
+    );
 }
 
 #[test]
 fn a_scrape_takes_at_most_twenty_bytes_for_each_sample() {
     let sample =
-        |number: i32| vec![(1_700_000_000_000 + i64::from(number), f64::from(number).into())];
+        |number: i32| vec![(at(1_700_000_000_000 + i64::from(number)), f64::from(number).into())];
     let requests = [request("a", &(0..1000).map(sample).collect::<Vec<_>>())];
     let [with_labels, with_ids] =
         [false, true].map(|is_known| batches(&requests, |_| is_known).concat());
@@ -102,8 +108,7 @@ fn a_scrape_takes_at_most_twenty_bytes_for_each_sample() {
 
 #[test]
 fn the_samples_of_one_reference_are_cut_into_batches() {
-    let points: Vec<_> =
-        (1..100_000).map(|time_ms| (time_ms, SampleValue::Float(u64::MAX))).collect();
+    let points: Vec<_> = (1..100_000).map(|ms| (at(ms), SampleValue::Float(u64::MAX))).collect();
     let requests = [request("a", &[points])];
     let mut decoder = BatchDecoder::default();
     let expected = decoded(&mut decoder, &batches(&requests, |_| false));
@@ -134,7 +139,7 @@ fn a_short_batch_cannot_stand_for_too_many_samples() {
 fn the_encoding_is_pinned() {
     let mut w = Writer::new();
     let mut coder = ReferenceCoder::default();
-    coder.write(SeriesId(0xaabb), &[(100, 0.0.into()), (101, 2.0.into())], &mut w);
-    coder.write(SeriesId(0xaacc), &[(99, 2.0.into())], &mut w);
+    coder.write(SeriesId(0xaabb), &[(at(100), 0.0.into()), (at(101), 2.0.into())], &mut w);
+    coder.write(SeriesId(0xaacc), &[(at(99), 2.0.into())], &mut w);
     assert_eq!(hex(&w.into_bytes()), "0eaabb02c8010002400fcc010340");
 }

@@ -6,6 +6,8 @@
 use std::convert::Infallible;
 use std::ops::Range;
 
+use tributary_time::Timestamp;
+
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::id_hasher::IdHasher;
 use crate::labels::Labels;
@@ -178,8 +180,8 @@ impl RequestSamples {
 fn write_series(labels: &[u8], points: &[Point], w: &mut Writer) {
     w.raw(labels);
     w.varint_u64(points.len() as u64);
-    for (time_ms, value) in points {
-        w.signed(*time_ms);
+    for (time, value) in points {
+        w.signed(time.as_ms());
         value.encode(w);
     }
 }
@@ -195,7 +197,7 @@ pub(crate) fn read_series<'a>(
     let labels = r.raw(r.left() - ahead.left())?;
     points.clear();
     for _ in 0..r.varint()? {
-        points.push((r.signed()?, SampleValue::decode(r)?));
+        points.push((Timestamp::from_ms(r.signed()?), SampleValue::decode(r)?));
     }
     Ok(labels)
 }

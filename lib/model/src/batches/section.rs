@@ -155,7 +155,7 @@ fn groups<'a>(
     ids: &mut IdHasher,
     take: &mut impl FnMut(Section<'a>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
-    let width = i64::from(layout.window_ms());
+    let width_ms = layout.window_width().as_ms();
     let mut groups = Ascending::default();
     let mut delta = Delta::default();
     let at = |r: &Reader<'_>| bytes.len() - r.left();
@@ -170,7 +170,7 @@ fn groups<'a>(
         let mut ends = Ascending::default();
         for _ in 0..count {
             let end = r.signed()?;
-            if end % width != 0 {
+            if end % width_ms != 0 {
                 return Err(DecodeError::Bad("window: its layout does not have it"));
             }
             ends.next(end)?;
@@ -194,8 +194,8 @@ fn series(
         let id = SeriesId::from_encoded(&mut ids, labels);
         let mut times = Ascending::default();
         series.next(id)?;
-        for (time_ms, _) in &points {
-            times.next(*time_ms)?;
+        for (time, _) in &points {
+            times.next(*time)?;
         }
         take(Section::Series { id, labels: Some(labels), points: &points })?;
     }
@@ -219,8 +219,8 @@ fn references(
             let id = coder.read(r, &mut points, &mut decoded_bytes)?;
             let mut times = Ascending::default();
             series.next(id)?;
-            for (time_ms, _) in &points {
-                times.next(*time_ms)?;
+            for (time, _) in &points {
+                times.next(*time)?;
             }
             take(Section::Series { id, labels: None, points: &points })?;
         }

@@ -24,8 +24,8 @@ pub struct Delta {
     pub buckets: Vec<(u16, u64)>,
 }
 
-/// The greatest number of spans in a bucket that is encoded in the same integer as the bucket's
-/// position. Larger numbers need a second integer.
+/// The number of spans in a bucket from which its encoding has a second integer. Smaller numbers
+/// share one integer with the bucket's position.
 const MAX_INLINE_SPANS: u64 = 4;
 const TOO_LARGE: DecodeError = DecodeError::Bad("delta: a number is too large");
 

@@ -10,6 +10,8 @@
 
 use std::collections::BTreeMap;
 
+use tributary_time::{Millis, Timestamp};
+
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::spans::group::GroupId;
 use crate::tenant::Tenant;
@@ -27,7 +29,7 @@ pub struct SpanIds {
 pub struct Exemplar {
     pub duration_ns: u64,
     /// The end time of the span.
-    pub end_ms: i64,
+    pub end: Timestamp,
     pub ids: SpanIds,
 }
 
@@ -36,8 +38,6 @@ pub struct Exemplar {
 pub struct Exemplars(Vec<Exemplar>);
 
 pub type ExemplarsByGroup = BTreeMap<Tenant, BTreeMap<GroupId, Exemplars>>;
-
-const MINUTE_MS: i64 = 60_000;
 
 impl SpanIds {
     /// Returns the ids, or `None` if one consists of zeros, which OpenTelemetry defines as invalid.
@@ -50,25 +50,25 @@ impl Exemplar {
     /// Builds the exemplar of a call, for which a lower span id ranks higher. `ids` are those of
     /// the client span, which the server span has as its parent. So the edges of caller and callee
     /// choose the same call without talking to each other. Its duration means nothing.
-    pub fn for_call(ids: SpanIds, end_ms: i64) -> Self {
-        Exemplar { duration_ns: !u64::from_be_bytes(ids.span), end_ms, ids }
+    pub fn for_call(ids: SpanIds, end: Timestamp) -> Self {
+        Exemplar { duration_ns: !u64::from_be_bytes(ids.span), end, ids }
     }
 
     /// The end of the minute in which the span ended.
     #[inline]
-    pub fn minute_ms(&self) -> i64 {
-        let minute = self.end_ms.div_euclid(MINUTE_MS).saturating_add(1);
-        minute.saturating_mul(MINUTE_MS)
+    pub fn minute(&self) -> Timestamp {
+        let minute = self.end.as_ms().div_euclid(Millis::MINUTE.as_ms()).saturating_add(1);
+        Timestamp::EPOCH + Millis::MINUTE.saturating_mul(minute)
     }
 }
 
 impl Exemplars {
     pub fn add(&mut self, exemplar: Exemplar) {
-        let minute_ms = exemplar.minute_ms();
-        if self.0.last().is_none_or(|last| last.minute_ms() < minute_ms) {
+        let minute = exemplar.minute();
+        if self.0.last().is_none_or(|last| last.minute() < minute) {
             return self.0.push(exemplar);
         }
-        match self.0.binary_search_by_key(&minute_ms, Exemplar::minute_ms) {
+        match self.0.binary_search_by_key(&minute, Exemplar::minute) {
             Ok(at) => self.0[at] = exemplar.max(self.0[at]),
             Err(at) => self.0.insert(at, exemplar),
         }
@@ -76,12 +76,12 @@ impl Exemplars {
 
     pub fn merge(&mut self, other: &Exemplars) {
         let ends = self.0.last().zip(other.0.first());
-        let is_later = ends.is_none_or(|(last, first)| last.minute_ms() < first.minute_ms());
+        let is_later = ends.is_none_or(|(last, first)| last.minute() < first.minute());
         self.0.extend_from_slice(&other.0);
         if !is_later {
-            self.0.sort_by_key(Exemplar::minute_ms);
+            self.0.sort_by_key(Exemplar::minute);
             self.0.dedup_by(|later, earlier| {
-                let has_same_minute = later.minute_ms() == earlier.minute_ms();
+                let has_same_minute = later.minute() == earlier.minute();
                 if has_same_minute {
                     *earlier = (*earlier).max(*later);
                 }
@@ -91,13 +91,13 @@ impl Exemplars {
     }
 
     /// Removes the minutes for whose end `keep` returns false.
-    pub fn retain(&mut self, mut keep: impl FnMut(i64) -> bool) {
-        self.0.retain(|exemplar| keep(exemplar.minute_ms()));
+    pub fn retain(&mut self, mut keep: impl FnMut(Timestamp) -> bool) {
+        self.0.retain(|exemplar| keep(exemplar.minute()));
     }
 
     /// All exemplars in ascending order, each with the end of its minute.
-    pub fn iter(&self) -> impl Iterator<Item = (i64, &Exemplar)> {
-        self.0.iter().map(|exemplar| (exemplar.minute_ms(), exemplar))
+    pub fn iter(&self) -> impl Iterator<Item = (Timestamp, &Exemplar)> {
+        self.0.iter().map(|exemplar| (exemplar.minute(), exemplar))
     }
 
     pub fn len(&self) -> usize {
@@ -112,8 +112,8 @@ impl Exemplars {
         w.varint_u64(self.0.len() as u64);
         let mut before_ms = 0i64;
         for exemplar in &self.0 {
-            w.signed(exemplar.end_ms.wrapping_sub(before_ms));
-            before_ms = exemplar.end_ms;
+            w.signed(exemplar.end.as_ms().wrapping_sub(before_ms));
+            before_ms = exemplar.end.as_ms();
             w.varint_u64(exemplar.duration_ns);
             w.fixed(exemplar.ids.trace);
             w.fixed(exemplar.ids.span);
@@ -129,8 +129,8 @@ impl Exemplars {
             end_ms = end_ms.wrapping_add(r.signed()?);
             let duration_ns = r.varint()?;
             let ids = SpanIds { trace: r.fixed()?, span: r.fixed()? };
-            let exemplar = Exemplar { duration_ns, end_ms, ids };
-            if exemplars.0.last().is_some_and(|last| last.minute_ms() >= exemplar.minute_ms()) {
+            let exemplar = Exemplar { duration_ns, end: Timestamp::from_ms(end_ms), ids };
+            if exemplars.0.last().is_some_and(|last| last.minute() >= exemplar.minute()) {
                 return Err(DecodeError::Bad("exemplars: order"));
             }
             exemplars.0.push(exemplar);
@@ -188,7 +188,7 @@ mod tests {
         let times = prop_oneof![-3..3i64, Just(i64::MIN), Just(i64::MAX / 30_000)];
         (0..4u64, times, ids).prop_map(|(duration_ns, half_minutes, (trace, span))| Exemplar {
             duration_ns,
-            end_ms: half_minutes.saturating_mul(30_000),
+            end: Timestamp::from_ms(half_minutes.saturating_mul(30_000)),
             ids: SpanIds { trace, span },
         })
     }
@@ -210,8 +210,8 @@ mod tests {
             merged.merge(&exemplars_from(first));
             merged.merge(&expected);
             prop_assert_eq!(&merged, &expected);
-            for (minute_ms, slowest) in expected.iter() {
-                let same = spans.iter().filter(|exemplar| exemplar.minute_ms() == minute_ms);
+            for (minute, slowest) in expected.iter() {
+                let same = spans.iter().filter(|exemplar| exemplar.minute() == minute);
                 prop_assert_eq!(same.map(|exemplar| exemplar.duration_ns).max(), Some(slowest.duration_ns));
             }
         }
@@ -233,7 +233,7 @@ mod tests {
     fn time_on_a_minute_boundary_belongs_to_the_next_minute() {
         let minute_ms = |end_ms| {
             let ids = SpanIds { trace: [1; 16], span: [1; 8] };
-            Exemplar { duration_ns: 1, end_ms, ids }.minute_ms()
+            Exemplar { duration_ns: 1, end: Timestamp::from_ms(end_ms), ids }.minute().as_ms()
         };
         assert_eq!([0, 59_999, 60_000, -1].map(minute_ms), [60_000, 60_000, 120_000, 0]);
     }

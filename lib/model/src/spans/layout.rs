@@ -10,6 +10,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use tributary_time::{Millis, NanoTimestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{DecodeError, Reader, Writer};
@@ -21,7 +22,7 @@ pub struct LayoutId(pub u64);
 
 #[derive(Clone)]
 pub struct Layout {
-    window_ms: u32,
+    window_width: Millis,
     /// The configured bounds, ascending. They are inclusive.
     bounds_ns: Arc<[u64]>,
     /// The configured bounds that are not on the grid.
@@ -42,27 +43,27 @@ const LAYOUT_V1: u8 = 3;
 impl Layout {
     pub const MAX_BOUNDS: usize = 1024;
     /// The narrowest window that an edge can be configured with, and that a shard accepts.
-    pub const MIN_WINDOW_MS: u32 = 1000;
+    pub const MIN_WINDOW: Millis = Millis::SECOND;
 
     /// A layout with the given bounds. `None` unless they ascend strictly and the window divides a
     /// day.
-    pub fn new(window_ms: u32, bounds_ns: Vec<u64>) -> Option<Self> {
+    pub fn new(window_width: Millis, bounds_ns: Vec<u64>) -> Option<Self> {
         let ascending = bounds_ns.is_sorted_by(|a, b| a < b);
-        let aligned = window_ms > 0 && 86_400_000 % window_ms == 0;
+        let aligned = window_width > Millis::ZERO && Millis::DAY % window_width == Millis::ZERO;
         let divides = |bound: &u64| GRID_NS.get(grid::bounds_below(*bound)) != Some(bound);
         if !ascending || !aligned || bounds_ns.len() > Self::MAX_BOUNDS {
             return None;
         }
         Some(Layout {
-            window_ms,
+            window_width,
             dividing_ns: bounds_ns.iter().copied().filter(divides).collect(),
             bounds_ns: bounds_ns.into(),
             fine: OnceLock::new(),
         })
     }
 
-    pub fn window_ms(&self) -> u32 {
-        self.window_ms
+    pub fn window_width(&self) -> Millis {
+        self.window_width
     }
 
     /// The configured bounds.
@@ -142,14 +143,14 @@ impl Layout {
         })
     }
 
-    /// The window that contains `time_ns`. A time on a boundary belongs to the window that starts
+    /// The window that contains `time`. A time on a boundary belongs to the window that starts
     /// there.
     #[inline]
-    pub fn window(&self, time_ns: u64) -> WindowEnd {
-        let width_ns = u64::from(self.window_ms) * 1_000_000;
-        let windows_before = time_ns / width_ns;
+    pub fn window(&self, time: NanoTimestamp) -> WindowEnd {
+        let width_ms = self.window_width.as_ms() as u64;
+        let windows_before = time.as_ns() / (width_ms * 1_000_000);
         // At most 2^64 ns in milliseconds plus a day, which fits into an i64.
-        WindowEnd(((windows_before + 1) * u64::from(self.window_ms)) as i64)
+        WindowEnd(((windows_before + 1) * width_ms) as i64)
     }
 
     pub fn id(&self) -> LayoutId {
@@ -160,7 +161,7 @@ impl Layout {
 
     pub fn encode(&self, w: &mut Writer) {
         w.u8(LAYOUT_V1);
-        w.varint(self.window_ms);
+        w.varint(self.window_width.as_ms() as u64);
         w.varint(self.bounds_ns.len() as u64);
         let mut previous = 0;
         for &bound in self.bounds_ns() {
@@ -174,7 +175,7 @@ impl Layout {
         if tag != LAYOUT_V1 {
             return Err(DecodeError::UnknownVersion(tag));
         }
-        let window_ms = r.varint()?.try_into().map_err(|_| DecodeError::Bad("window width"))?;
+        let width_ms = u32::try_from(r.varint()?).map_err(|_| DecodeError::Bad("window width"))?;
         let count = r.varint()?;
         if count > Self::MAX_BOUNDS as u64 {
             return Err(DecodeError::Bad("layout: too many bounds"));
@@ -185,13 +186,13 @@ impl Layout {
             previous = previous.checked_add(r.varint()?).ok_or(DecodeError::Bad("bound"))?;
             bounds_ns.push(previous);
         }
-        Layout::new(window_ms, bounds_ns).ok_or(DecodeError::Bad("layout"))
+        Layout::new(Millis::from_ms(width_ms.into()), bounds_ns).ok_or(DecodeError::Bad("layout"))
     }
 }
 
 impl PartialEq for Layout {
     fn eq(&self, other: &Self) -> bool {
-        (self.window_ms, &self.bounds_ns) == (other.window_ms, &other.bounds_ns)
+        (self.window_width, &self.bounds_ns) == (other.window_width, &other.bounds_ns)
     }
 }
 
@@ -199,7 +200,12 @@ impl Eq for Layout {}
 
 impl std::fmt::Debug for Layout {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "windows of {} ms with the bounds {:?} ns", self.window_ms, self.bounds_ns)
+        write!(
+            f,
+            "windows of {} ms with the bounds {:?} ns",
+            self.window_width.as_ms(),
+            self.bounds_ns
+        )
     }
 }
 
@@ -210,7 +216,7 @@ impl Default for Layout {
         const BOUNDS_MS: [u64; 16] =
             [2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1000, 1400, 2000, 5000, 10_000, 15_000];
         let bounds_ns = BOUNDS_MS.iter().map(|ms| ms * 1_000_000).collect();
-        Layout::new(10_000, bounds_ns).expect("the bounds ascend")
+        Layout::new(Millis::from_secs(10), bounds_ns).expect("the bounds ascend")
     }
 }
 
@@ -250,7 +256,7 @@ mod tests {
     #[test]
     fn extreme_bounds_stay_exact() {
         let bounds = vec![0, 1, 2, 954, u64::MAX - 1, u64::MAX];
-        let layout = Layout::new(1000, bounds.clone()).expect("ascends");
+        let layout = Layout::new(Millis::SECOND, bounds.clone()).expect("ascends");
         let classic = layout.classic_buckets(&bounds);
         assert_eq!(
             bounds.iter().map(|ns| classic[usize::from(layout.bucket(*ns))]).collect::<Vec<_>>(),
@@ -261,9 +267,9 @@ mod tests {
     #[test]
     fn time_on_a_boundary_belongs_to_the_next_window() {
         let layout = Layout::default();
-        assert_eq!(layout.window(9_999_999_999), WindowEnd(10_000));
-        assert_eq!(layout.window(10_000_000_000), WindowEnd(20_000));
-        assert_eq!(layout.window(u64::MAX).0, 18_446_744_080_000);
+        assert_eq!(layout.window(NanoTimestamp::from_ns(9_999_999_999)), WindowEnd(10_000));
+        assert_eq!(layout.window(NanoTimestamp::from_ns(10_000_000_000)), WindowEnd(20_000));
+        assert_eq!(layout.window(NanoTimestamp::from_ns(u64::MAX)).0, 18_446_744_080_000);
     }
 
     #[test]
@@ -273,8 +279,8 @@ mod tests {
 
     #[test]
     fn unordered_bounds_and_unaligned_windows_are_rejected() {
-        assert!(Layout::new(10_000, vec![2, 2]).is_none());
-        assert!(Layout::new(7_000, vec![2]).is_none());
+        assert!(Layout::new(Millis::from_secs(10), vec![2, 2]).is_none());
+        assert!(Layout::new(Millis::from_secs(7), vec![2]).is_none());
         let mut w = Writer::new();
         Layout::default().encode(&mut w);
         let bytes = w.into_bytes();

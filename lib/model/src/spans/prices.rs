@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use tributary_time::Timestamp;
 
 use crate::spans::model_calls::TokenKind;
 use crate::text::rfc3339;
@@ -49,7 +50,7 @@ pub struct Prices<'a>(Vec<&'a ModelPrice>);
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(description = "A day in UTC."))]
 #[serde(try_from = "String", into = "String")]
-pub struct Date(pub i64);
+pub struct Date(#[cfg_attr(feature = "schema", schemars(with = "i64"))] pub Timestamp);
 
 impl PriceList {
     /// The maximum number of a tenant's prices. Every edge gets them with the tenant registry.
@@ -118,12 +119,12 @@ impl ModelPrice {
 
 impl Prices<'_> {
     /// The dollars for a million tokens of the calls that end at this time.
-    pub fn at(&self, kind: TokenKind, time_ms: i64) -> Option<f64> {
-        self.0.iter().rfind(|entry| entry.from <= Some(Date(time_ms)))?.for_kind(kind)
+    pub fn at(&self, kind: TokenKind, time: Timestamp) -> Option<f64> {
+        self.0.iter().rfind(|entry| entry.from <= Some(Date(time)))?.for_kind(kind)
     }
 
     /// The times at which the prices change.
-    pub fn changes_ms(&self) -> impl Iterator<Item = i64> {
+    pub fn changes(&self) -> impl Iterator<Item = Timestamp> {
         self.0.iter().filter_map(|entry| Some(entry.from?.0))
     }
 }
@@ -180,7 +181,7 @@ mod tests {
                 .iter()
                 .map(|&(model, from, input)| ModelPrice {
                     model: model.into(),
-                    from: from.map(Date),
+                    from: from.map(Timestamp::from_ms).map(Date),
                     input,
                     ..ModelPrice::default()
                 })
@@ -209,7 +210,9 @@ mod tests {
             ("third", "llama", "", None),
             ("", "", "", None),
         ] {
-            let found = list.for_model(provider, requested, answered).at(TokenKind::Input, 0);
+            let found = list
+                .for_model(provider, requested, answered)
+                .at(TokenKind::Input, Timestamp::EPOCH);
             assert_eq!(found, expected, "{requested} {answered}");
         }
     }
@@ -219,11 +222,11 @@ mod tests {
         let list = list(&[("m", Some(20), 2.0), ("m", Some(10), 1.0), ("p/m", Some(15), 3.0)]);
         let at_times = |provider| {
             let prices = list.for_model(provider, "m", "");
-            [9, 10, 19, 20].map(|time_ms| prices.at(TokenKind::CacheRead, time_ms))
+            [9, 10, 19, 20].map(|ms| prices.at(TokenKind::CacheRead, Timestamp::from_ms(ms)))
         };
         assert_eq!(at_times(""), [None, Some(1.0), Some(1.0), Some(2.0)]);
         assert_eq!(at_times("p"), [None, Some(1.0), Some(3.0), Some(3.0)]);
-        assert_eq!(list.for_model("", "m", "").at(TokenKind::Output, 20), None);
+        assert_eq!(list.for_model("", "m", "").at(TokenKind::Output, Timestamp::from_ms(20)), None);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use tributary_time::Timestamp;
 
 use crate::spans::family::{Family, Metric};
 use crate::spans::naming::Naming;
@@ -78,7 +79,7 @@ pub enum Cutover {
     /// Each service cuts over at its first span.
     FirstSpan,
     /// Each service cuts over at this time, in milliseconds, or at its first span if that is later.
-    At(i64),
+    At(#[cfg_attr(feature = "schema", schemars(with = "i64"))] Timestamp),
 }
 
 impl MetricNames {
@@ -154,7 +155,7 @@ impl fmt::Display for Cutover {
         match self {
             Cutover::Disabled => f.write_str("disabled"),
             Cutover::FirstSpan => f.write_str("first_span"),
-            Cutover::At(time_ms) => f.write_str(&rfc3339::format(*time_ms)),
+            Cutover::At(time) => f.write_str(&rfc3339::format(*time)),
         }
     }
 }

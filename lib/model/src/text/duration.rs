@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use serde::de::{Deserialize, Deserializer, Error, Unexpected, Visitor};
 use thiserror::Error;
+use tributary_time::Millis;
 
 /// A duration as Prometheus writes it: whole numbers with units from large to small, such as `30s`,
 /// `5m` or `1h30m`. `us` and `ns` are units too.
@@ -69,6 +70,11 @@ impl Duration {
 
     pub fn as_ms(self) -> u64 {
         self.as_ns() / 1_000_000
+    }
+
+    /// Rounds down to milliseconds.
+    pub fn to_millis(self) -> Millis {
+        Millis::from_ms(self.as_ms() as i64)
     }
 }
 

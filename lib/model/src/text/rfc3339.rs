@@ -2,18 +2,19 @@
 
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
+use tributary_time::{Millis, Timestamp};
 
 /// Writes a time in UTC. The seconds have three decimals, or none for a whole second.
-pub fn format(time_ms: i64) -> String {
-    let time = OffsetDateTime::UNIX_EPOCH.saturating_add(Duration::milliseconds(time_ms));
+pub fn format(time: Timestamp) -> String {
+    let time = OffsetDateTime::UNIX_EPOCH.saturating_add(Duration::milliseconds(time.as_ms()));
     let (hour, minute, second, millis) = time.to_hms_milli();
     let fraction = if millis == 0 { String::new() } else { format!(".{millis:03}") };
     format!("{}T{hour:02}:{minute:02}:{second:02}{fraction}Z", time.date())
 }
 
-/// Returns milliseconds since 1970. Digits after the third decimal are ignored. A leap second
-/// counts as the first second of the next minute.
-pub fn parse(text: &str) -> Option<i64> {
+/// Reads a time. Digits after the third decimal are ignored. A leap second counts as the first
+/// second of the next minute.
+pub fn parse(text: &str) -> Option<Timestamp> {
     // The crate `time` accepts any character after the date, and leap seconds only at the end of a
     // month.
     if !matches!(text.get(10..11), Some("T" | "t")) {
@@ -21,14 +22,16 @@ pub fn parse(text: &str) -> Option<i64> {
     }
     let (up_to_minute, seconds) = text.split_at_checked("1970-01-01T00:00:".len())?;
     if let Some(rest) = seconds.strip_prefix("60") {
-        return Some(parse(&format!("{up_to_minute}59{rest}"))? + 1_000);
+        return Some(parse(&format!("{up_to_minute}59{rest}"))? + Millis::SECOND);
     }
     let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
-    Some(time.unix_timestamp() * 1_000 + i64::from(time.millisecond()))
+    Some(Timestamp::from_secs(time.unix_timestamp()) + Millis::from_ms(time.millisecond().into()))
 }
 
 #[cfg(test)]
 mod tests {
+    use tributary_time::{Millis, Timestamp};
+
     use crate::rfc3339::*;
 
     #[test]
@@ -40,8 +43,9 @@ mod tests {
             ("1969-12-31T23:59:59.999Z", -1),
             ("9999-12-31T23:59:59Z", 253_402_300_799_000),
         ] {
-            assert_eq!(parse(text), Some(ms), "{text}");
-            assert_eq!(format(ms), text);
+            let time = Timestamp::from_ms(ms);
+            assert_eq!(parse(text), Some(time), "{text}");
+            assert_eq!(format(time), text);
         }
     }
 
@@ -51,7 +55,7 @@ mod tests {
         assert_eq!(parse("2026-01-02T14:00:00+02:00"), noon);
         assert_eq!(parse("2026-01-02T06:30:00-05:30"), noon);
         assert_eq!(parse("2026-01-02T12:00:00.000999999Z"), noon);
-        assert_eq!(parse("2026-01-02T12:00:00.5Z"), noon.map(|ms| ms + 500));
+        assert_eq!(parse("2026-01-02T12:00:00.5Z"), noon.map(|time| time + Millis::from_ms(500)));
         assert_eq!(parse("2026-01-02T11:59:60Z"), noon);
     }
 

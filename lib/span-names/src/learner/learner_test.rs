@@ -2,6 +2,7 @@
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use tributary_time::Timestamp;
 
 use super::*;
 use crate::{Template, TemplateChanges, TemplateState};
@@ -24,7 +25,12 @@ fn sample(patterns: &[&str]) -> ServiceNameSample {
 }
 
 fn learn(known: &mut ServiceTemplates, patterns: &[&str], in_use: &NamesInUse) -> Vec<String> {
-    known.apply(propose(&sample(patterns), known).into_changes(known, in_use, 1 << 20, 0));
+    known.apply(propose(&sample(patterns), known).into_changes(
+        known,
+        in_use,
+        1 << 20,
+        Timestamp::EPOCH,
+    ));
     known
         .by_text
         .iter()
@@ -103,7 +109,12 @@ fn a_rule_that_names_a_template_does_not_keep_it_from_being_learned() {
 fn a_rejection_holds_against_a_change_that_was_on_its_way() {
     let known = &mut ServiceTemplates::default();
     let in_use = &NamesInUse::default();
-    let on_its_way = propose(&sample(&["job NUMBER"]), known).into_changes(known, in_use, 1000, 0);
+    let on_its_way = propose(&sample(&["job NUMBER"]), known).into_changes(
+        known,
+        in_use,
+        1000,
+        Timestamp::EPOCH,
+    );
     let rejected = Template { state: TemplateState::Rejected, ..on_its_way.put["job *"] };
     let put = [("job *".into(), rejected)].into();
     known.apply(TemplateChanges { put, is_by_operator: true, ..TemplateChanges::default() });
@@ -116,7 +127,11 @@ fn no_template_is_added_if_the_names_in_use_do_not_fit() {
     let known = &ServiceTemplates::default();
     let in_use = NamesInUse { established: ["job 1234567".into()].into(), ..NamesInUse::default() };
     let proposal = propose(&sample(&["job NUMBER"]), known);
-    assert!(proposal.into_changes(known, &in_use, Template::bytes("job *"), 0).is_empty());
+    assert!(
+        proposal
+            .into_changes(known, &in_use, Template::bytes("job *"), Timestamp::EPOCH)
+            .is_empty()
+    );
 }
 
 #[test]
@@ -140,7 +155,12 @@ fn a_special_template_stays_if_the_general_one_does_not_fit() {
     let known = &mut ServiceTemplates::default();
     learn(known, &["/users/al/orders/NUMBER"], &NamesInUse::default());
     let changes = |in_use| {
-        propose(&sample(&["/users/WORD/orders/NUMBER"]), known).into_changes(known, &in_use, 0, 0)
+        propose(&sample(&["/users/WORD/orders/NUMBER"]), known).into_changes(
+            known,
+            &in_use,
+            0,
+            Timestamp::EPOCH,
+        )
     };
     assert_eq!(
         changes(NamesInUse::default()).removed.into_iter().collect::<Vec<_>>(),
@@ -155,8 +175,8 @@ fn only_old_learned_templates_without_spans_are_unused() {
     let known = &mut ServiceTemplates::default();
     learn(known, &["busy NUMBER", "idle NUMBER", "pinned NUMBER"], &NamesInUse::default());
     known.by_text.get_mut("pinned *").unwrap().state = TemplateState::Pinned;
-    assert_eq!(known.unused(1, |text| text == "busy *"), ["idle *"]);
-    assert!(known.unused(0, |_| false).is_empty());
+    assert_eq!(known.unused(Timestamp::from_ms(1), |text| text == "busy *"), ["idle *"]);
+    assert!(known.unused(Timestamp::EPOCH, |_| false).is_empty());
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_time::Timestamp;
+
 use super::clusters::Cluster;
 use crate::matcher::TemplateMatcher;
 use crate::templates::{ServiceTemplates, Template, TemplateChanges, TemplateState};
@@ -79,7 +81,7 @@ impl Proposal {
         known: &ServiceTemplates,
         in_use: &NamesInUse,
         mut free_bytes: usize,
-        now_ms: i64,
+        now: Timestamp,
     ) -> TemplateChanges {
         let known_matcher = TemplateMatcher::new(known, !in_use.is_only_proposed);
         // A template that a rule names keeps its spans, and a name in use is kept in any case.
@@ -124,8 +126,8 @@ impl Proposal {
                 _ => continue,
             }
             count = new_count;
-            let added_ms = known.by_text.get(text).map_or(now_ms, |known| known.added_ms);
-            changes.put.insert(text.clone(), Template { state, word_wildcards, added_ms });
+            let added = known.by_text.get(text).map_or(now, |known| known.added);
+            changes.put.insert(text.clone(), Template { state, word_wildcards, added });
             changes.removed.extend(replaced.into_iter().cloned());
         }
         changes

@@ -6,9 +6,10 @@ use std::collections::VecDeque;
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Layout, Tenant};
 use tributary_proto::{Digest, ProducerId, Seq};
+use tributary_time::Timestamp;
 
 use super::tombstone::Tombstone;
-use super::{Damaged, RetentionCutoffs};
+use super::{Damaged, RetentionCutoffs, read_time};
 use crate::log_position::{Leader, LogPosition};
 use crate::run::{Run, RunRows};
 
@@ -27,7 +28,7 @@ pub(crate) struct CheckpointRow {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerState {
     pub(crate) last: Seq,
-    pub(crate) watermark_ms: i64,
+    pub(crate) watermark: Timestamp,
     pub(crate) closed: bool,
     /// Whether the producer is closed only until its next message.
     pub(crate) is_suspended: bool,
@@ -39,14 +40,14 @@ pub(crate) struct ProducerState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ExpiredProducers {
     /// Closed producers whose watermark is not above this time have been removed.
-    pub(crate) until_ms: i64,
+    pub(crate) until: Timestamp,
     /// The highest watermark of the removed producers.
-    pub(crate) max_watermark_ms: i64,
+    pub(crate) max_watermark: Timestamp,
 }
 
 impl Default for ExpiredProducers {
     fn default() -> Self {
-        ExpiredProducers { until_ms: i64::MIN, max_watermark_ms: i64::MIN }
+        ExpiredProducers { until: Timestamp::MIN, max_watermark: Timestamp::MIN }
     }
 }
 
@@ -103,7 +104,7 @@ impl ProducerState {
     pub(crate) fn value(&self) -> Vec<u8> {
         super::seal(PRODUCER_V1, |w| {
             w.varint(self.last.0);
-            w.signed(self.watermark_ms);
+            w.signed(self.watermark.as_ms());
             w.u8(u8::from(self.closed) | u8::from(self.is_suspended) << 1);
             w.varint(self.digests.len() as u64);
             for digest in &self.digests {
@@ -115,7 +116,7 @@ impl ProducerState {
     pub(crate) fn decode(value: &[u8]) -> Result<Self, Damaged> {
         super::open(PRODUCER_V1, value, |r| {
             let last = Seq(r.varint()?);
-            let watermark_ms = r.signed()?;
+            let watermark = read_time(r)?;
             let flags = r.u8()?;
             let closed = flags & 1 != 0;
             let is_suspended = flags & 2 != 0;
@@ -123,7 +124,7 @@ impl ProducerState {
             for _ in 0..r.varint()? {
                 digests.push_back(Digest(u128::from_le_bytes(r.fixed()?)));
             }
-            Ok(ProducerState { last, watermark_ms, closed, is_suspended, digests })
+            Ok(ProducerState { last, watermark, closed, is_suspended, digests })
         })
     }
 }
@@ -135,7 +136,7 @@ pub(crate) enum StateRow {
     Producer(ProducerId, ProducerState),
     RetentionCutoffs(Tenant, RetentionCutoffs),
     /// A tenant's bucket layout, and the time at which a batch with this layout was last received.
-    Layout(Tenant, Layout, i64),
+    Layout(Tenant, Layout, Timestamp),
     Tombstone(Tombstone),
     Run(Tenant, Run),
     /// The rows of a run that is unfinished, or has been replaced. They are deleted after a crash.
@@ -144,7 +145,7 @@ pub(crate) enum StateRow {
     /// The epoch of the newest evaluator of rules that has written to the shard.
     EvaluatorEpoch(u64),
     /// Number of samples ingested for a month, which is given by its start.
-    IngestedSamples(Tenant, i64, u64),
+    IngestedSamples(Tenant, Timestamp, u64),
 }
 
 impl StateRow {
@@ -172,8 +173,8 @@ impl StateRow {
             StateRow::Run(_, run) => StateRow::run_key(run.number),
             StateRow::Garbage(rows) => StateRow::run_key(rows.number),
             StateRow::ExpiredProducers(_) => EXPIRED_PRODUCERS_KEY.to_vec(),
-            StateRow::IngestedSamples(tenant, month_ms, _) => {
-                [INGESTED_PREFIX, &month_ms.to_be_bytes(), tenant.as_str().as_bytes()].concat()
+            StateRow::IngestedSamples(tenant, month, _) => {
+                [INGESTED_PREFIX, &month.as_ms().to_be_bytes(), tenant.as_str().as_bytes()].concat()
             }
         }
     }
@@ -183,9 +184,9 @@ impl StateRow {
             StateRow::Checkpoint(row) => row.value(),
             StateRow::Producer(_, state) => state.value(),
             StateRow::RetentionCutoffs(_, cutoffs) => cutoffs.value(),
-            StateRow::Layout(_, layout, used_ms) => super::seal(LAYOUT_V1, |w| {
+            StateRow::Layout(_, layout, last_used) => super::seal(LAYOUT_V1, |w| {
                 layout.encode(w);
-                w.signed(*used_ms);
+                w.signed(last_used.as_ms());
             }),
             StateRow::Tombstone(deleted) => deleted.value(),
             StateRow::EvaluatorEpoch(epoch) => {
@@ -196,10 +197,10 @@ impl StateRow {
                 run.encode(w);
             }),
             StateRow::Garbage(rows) => super::seal(GARBAGE_V1, |w| w.u8(rows.is_archived.into())),
-            StateRow::ExpiredProducers(ExpiredProducers { until_ms, max_watermark_ms }) => {
+            StateRow::ExpiredProducers(ExpiredProducers { until, max_watermark }) => {
                 super::seal(EXPIRED_PRODUCERS_V1, |w| {
-                    w.signed(*until_ms);
-                    w.signed(*max_watermark_ms);
+                    w.signed(until.as_ms());
+                    w.signed(max_watermark.as_ms());
                 })
             }
             StateRow::IngestedSamples(_, _, samples) => {
@@ -223,9 +224,9 @@ impl StateRow {
         } else if let Some((_, name)) =
             key.strip_prefix(LAYOUT_PREFIX).and_then(|rest| rest.split_first_chunk::<8>())
         {
-            let (layout, used_ms) =
-                super::open(LAYOUT_V1, value, |r| Ok((Layout::decode(r)?, r.signed()?)))?;
-            Ok(StateRow::Layout(tenant(name)?, layout, used_ms))
+            let (layout, last_used) =
+                super::open(LAYOUT_V1, value, |r| Ok((Layout::decode(r)?, read_time(r)?)))?;
+            Ok(StateRow::Layout(tenant(name)?, layout, last_used))
         } else if let Some(at) = key.strip_prefix(TOMBSTONE_PREFIX) {
             let at = u64::from_be_bytes(at.try_into().map_err(|_| bad_key)?);
             Ok(StateRow::Tombstone(Tombstone::decode(at, value)?))
@@ -242,14 +243,15 @@ impl StateRow {
             })
         } else if key == EXPIRED_PRODUCERS_KEY {
             let expired = super::open(EXPIRED_PRODUCERS_V1, value, |r| {
-                Ok(ExpiredProducers { until_ms: r.signed()?, max_watermark_ms: r.signed()? })
+                Ok(ExpiredProducers { until: read_time(r)?, max_watermark: read_time(r)? })
             });
             Ok(StateRow::ExpiredProducers(expired?))
-        } else if let Some((month_ms, name)) =
+        } else if let Some((month, name)) =
             key.strip_prefix(INGESTED_PREFIX).and_then(|rest| rest.split_first_chunk())
         {
             let samples = super::open(INGESTED_V1, value, Reader::varint)?;
-            Ok(StateRow::IngestedSamples(tenant(name)?, i64::from_be_bytes(*month_ms), samples))
+            let month = Timestamp::from_ms(i64::from_be_bytes(*month));
+            Ok(StateRow::IngestedSamples(tenant(name)?, month, samples))
         } else {
             Err(bad_key.into())
         }
@@ -262,18 +264,20 @@ mod tests {
 
     use tributary_model::{GroupId, SeriesId};
     use tributary_proto::{BootId, EdgeId};
+    use tributary_time::Millis;
 
     use super::*;
     use crate::delete::{DeleteCommand, DeleteId, TimeRange};
-    use crate::family::{DAY_MS, Tier};
+    use crate::family::Tier;
     use crate::run::{Content, SeriesKind};
 
     #[test]
     fn the_bytes_are_pinned() {
+        let time = Timestamp::from_ms;
         let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
         let state = ProducerState {
             last: Seq(900),
-            watermark_ms: -5,
+            watermark: time(-5),
             closed: false,
             is_suspended: false,
             digests: [Digest(1), Digest(u128::MAX)].into(),
@@ -281,9 +285,10 @@ mod tests {
         let closed = ProducerState { closed: true, digests: VecDeque::new(), ..state.clone() };
         let tenant = Tenant::new("shop").expect("valid");
         let shop = tenant.clone();
-        let layout = Layout::new(60_000, vec![1_000, 1_000_000]).expect("ascends");
+        let layout = Layout::new(Millis::MINUTE, vec![1_000, 1_000_000]).expect("ascends");
         let tier = Some(Tier::Hours);
         let hours = Content::Deltas { kind: SeriesKind::Aggregates, layout: layout.id(), tier };
+        let run = Run::new(7, hours, Timestamp::EPOCH - Millis::DAY, 300);
         let deleted = |is_expired_series, at| {
             let delete = DeleteCommand {
                 id: DeleteId(7),
@@ -291,7 +296,7 @@ mod tests {
                 groups: vec![GroupId(1), GroupId(2)],
                 series: vec![SeriesId(3)],
                 services: vec!["cart".into()],
-                range: TimeRange { from_ms: -1, to_ms: 300 },
+                range: TimeRange { from: time(-1), to: time(300) },
             };
             let delete = Arc::new(delete);
             let cutoffs = RetentionCutoffs::default();
@@ -308,16 +313,19 @@ mod tests {
             StateRow::Producer(producer, closed),
             StateRow::RetentionCutoffs(
                 tenant.clone(),
-                RetentionCutoffs { raw_ms: 3, minutes_ms: -1, ..RetentionCutoffs::default() },
+                RetentionCutoffs { raw: time(3), minutes: time(-1), ..RetentionCutoffs::default() },
             ),
-            StateRow::Layout(tenant.clone(), layout, 5),
+            StateRow::Layout(tenant.clone(), layout, time(5)),
             deleted(false, 9),
             deleted(true, 10),
-            StateRow::Run(shop.clone(), Run { entries: 9, ..Run::new(7, hours, -DAY_MS, 300) }),
+            StateRow::Run(shop.clone(), Run { entries: 9, ..run }),
             StateRow::Garbage(RunRows { number: 8, is_archived: true }),
             StateRow::EvaluatorEpoch(7),
-            StateRow::ExpiredProducers(ExpiredProducers { until_ms: -1, max_watermark_ms: 300 }),
-            StateRow::IngestedSamples(shop.clone(), -1, 300),
+            StateRow::ExpiredProducers(ExpiredProducers {
+                until: time(-1),
+                max_watermark: time(300),
+            }),
+            StateRow::IngestedSamples(shop.clone(), time(-1), 300),
         ];
         let hex =
             |bytes: Vec<u8>| -> String { bytes.iter().map(|byte| format!("{byte:02x}")).collect() };

@@ -2,6 +2,7 @@
 //! bit flipped.
 
 use tributary_disk::KeyRange;
+use tributary_time::Timestamp;
 
 #[derive(Debug)]
 pub(crate) struct KeyWriter(Vec<u8>);
@@ -34,8 +35,8 @@ impl KeyWriter {
         self
     }
 
-    pub(crate) fn time(self, time_ms: i64) -> Self {
-        self.u64((time_ms as u64) ^ (1 << 63))
+    pub(crate) fn time(self, time: Timestamp) -> Self {
+        self.u64((time.as_ms() as u64) ^ (1 << 63))
     }
 
     pub(crate) fn done(self) -> Vec<u8> {
@@ -79,9 +80,10 @@ mod tests {
     #[test]
     fn keys_sort_by_number_then_time() {
         let keys = [(1, -1), (1, 0), (1, i64::MAX), (2, i64::MIN), (256, 0)];
-        assert!(
-            keys.map(|(number, time)| KeyWriter::new().u64(number).time(time).done()).is_sorted()
-        );
+        let key = |(number, time_ms)| {
+            KeyWriter::new().u64(number).time(Timestamp::from_ms(time_ms)).done()
+        };
+        assert!(keys.map(key).is_sorted());
     }
 
     #[test]

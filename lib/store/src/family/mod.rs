@@ -22,14 +22,22 @@ mod tier;
 pub(crate) mod tombstone;
 
 pub use calendar::date;
+pub(crate) use calendar::day_number;
 pub(crate) use envelope::{Damaged, check as check_envelope, open, seal};
 pub(crate) use key::{KeyWriter, after_key, after_prefix, prefix_range, single_key_range};
-pub(crate) use partition::{DAY, DAY_MS, Day, EIGHT_HOURS, HOUR, TimePartition};
+pub(crate) use partition::{DAY, Day, EIGHT_HOURS, HOUR, TimePartition};
 pub(crate) use tier::CutoffsByTenant;
 pub use tier::{RetentionCutoffs, Tier};
 use tributary_disk::{ARCHIVE_FAMILY, ColumnFamilyId};
+use tributary_model::codec::{DecodeError, Reader};
+use tributary_time::Timestamp;
 
 pub(crate) const NAMES: &[&str] = &["commit", "recent", ARCHIVE_FAMILY];
 pub(crate) const COMMIT: ColumnFamilyId = 0;
 pub(crate) const RECENT: ColumnFamilyId = 1;
 pub(crate) const ARCHIVE: ColumnFamilyId = 2;
+
+/// Decodes a time that was written as its signed number of milliseconds.
+pub(crate) fn read_time(r: &mut Reader<'_>) -> Result<Timestamp, DecodeError> {
+    r.signed().map(Timestamp::from_ms)
+}

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!    expired   │   hours   │   minutes   │   raw  ──▶ now
-//!           hours_ms   minutes_ms      raw_ms
+//!            hours      minutes         raw
 //! ```
 //!
 //! The times below the line are the tenant's cutoffs. A window that ended at a tier's cutoff or
@@ -16,9 +16,11 @@ use std::collections::BTreeMap;
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Layout, Tenant, WindowEnd};
+use tributary_time::{Millis, Timestamp};
 
-use super::Damaged;
-use super::partition::{DAY_MS, TimePartition};
+use super::calendar::saturating_floor;
+use super::partition::TimePartition;
+use super::{Damaged, read_time};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
@@ -33,14 +35,14 @@ pub enum Tier {
 /// and finer tiers expire first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionCutoffs {
-    pub raw_ms: i64,
-    pub minutes_ms: i64,
-    pub hours_ms: i64,
+    pub raw: Timestamp,
+    pub minutes: Timestamp,
+    pub hours: Timestamp,
     /// The time before which exemplars have expired, independently of the tiers.
-    pub exemplars_ms: i64,
+    pub exemplars: Timestamp,
     /// The time before which stored samples have expired. They have only one resolution, and so no
     /// tiers.
-    pub samples_ms: i64,
+    pub samples: Timestamp,
 }
 
 pub(crate) type CutoffsByTenant = BTreeMap<Tenant, RetentionCutoffs>;
@@ -53,22 +55,23 @@ impl Tier {
     }
 
     /// Width of the tier's windows.
-    pub fn width_ms(self, layout: &Layout) -> i64 {
+    pub fn width(self, layout: &Layout) -> Millis {
         match self {
-            Tier::Raw => i64::from(layout.window_ms()),
-            Tier::Minutes => 60_000,
-            Tier::Hours => 3_600_000,
+            Tier::Raw => layout.window_width(),
+            Tier::Minutes => Millis::MINUTE,
+            Tier::Hours => Millis::HOUR,
         }
     }
 
     /// The end of the tier's window that contains the window with this `end`.
     pub(crate) fn window_end(self, end: WindowEnd) -> WindowEnd {
-        let wide =
-            |width: i64| WindowEnd(end.0.saturating_add(width - 1).div_euclid(width) * width);
+        let wide = |width: Millis| {
+            WindowEnd::at(end.timestamp().saturating_add(width - Millis::ONE).floor(width))
+        };
         match self {
             Tier::Raw => end,
-            Tier::Minutes => wide(60_000),
-            Tier::Hours => wide(3_600_000),
+            Tier::Minutes => wide(Millis::MINUTE),
+            Tier::Hours => wide(Millis::HOUR),
         }
     }
 }
@@ -76,14 +79,8 @@ impl Tier {
 impl Default for RetentionCutoffs {
     /// Nothing has expired.
     fn default() -> Self {
-        let none = i64::MIN;
-        RetentionCutoffs {
-            raw_ms: none,
-            minutes_ms: none,
-            hours_ms: none,
-            exemplars_ms: none,
-            samples_ms: none,
-        }
+        let none = Timestamp::MIN;
+        RetentionCutoffs { raw: none, minutes: none, hours: none, exemplars: none, samples: none }
     }
 }
 
@@ -94,21 +91,21 @@ impl RetentionCutoffs {
     /// cutoff moves back.
     #[must_use]
     pub(crate) fn moved(self, other: RetentionCutoffs) -> Self {
-        let day = |time: i64| time.saturating_sub(time.rem_euclid(DAY_MS));
-        let hours_ms = self.hours_ms.max(day(other.hours_ms));
-        let minutes_ms = self.minutes_ms.max(day(other.minutes_ms)).max(hours_ms);
-        let raw_ms = self.raw_ms.max(day(other.raw_ms)).max(minutes_ms);
-        let exemplars_ms = self.exemplars_ms.max(day(other.exemplars_ms));
-        let samples_ms = self.samples_ms.max(day(other.samples_ms));
-        RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms }
+        let day = |time| saturating_floor(time, Millis::DAY);
+        let hours = self.hours.max(day(other.hours));
+        let minutes = self.minutes.max(day(other.minutes)).max(hours);
+        let raw = self.raw.max(day(other.raw)).max(minutes);
+        let exemplars = self.exemplars.max(day(other.exemplars));
+        let samples = self.samples.max(day(other.samples));
+        RetentionCutoffs { raw, minutes, hours, exemplars, samples }
     }
 
     /// The tier of a window. `None` if it has expired.
     pub fn tier(self, end: WindowEnd) -> Option<Tier> {
-        match end.0 {
-            end if end > self.raw_ms => Some(Tier::Raw),
-            end if end > self.minutes_ms => Some(Tier::Minutes),
-            end if end > self.hours_ms => Some(Tier::Hours),
+        match end.timestamp() {
+            end if end > self.raw => Some(Tier::Raw),
+            end if end > self.minutes => Some(Tier::Minutes),
+            end if end > self.hours => Some(Tier::Hours),
             _ => None,
         }
     }
@@ -125,26 +122,26 @@ impl RetentionCutoffs {
     }
 
     /// Moves a time back to a boundary of the rollups that are retained there. A window ends at the
-    /// result or before it if, and only if, its [rollup](Self::window) ends at `time_ms` or before.
-    pub(crate) fn boundary(self, time_ms: i64) -> i64 {
-        if time_ms >= self.raw_ms {
-            return time_ms;
+    /// result or before it if, and only if, its [rollup](Self::window) ends at `time` or before.
+    pub(crate) fn boundary(self, time: Timestamp) -> Timestamp {
+        if time >= self.raw {
+            return time;
         }
-        let width_ms = if time_ms >= self.minutes_ms { 60_000 } else { 3_600_000 };
-        time_ms.saturating_sub(time_ms.rem_euclid(width_ms))
+        let width = if time >= self.minutes { Millis::MINUTE } else { Millis::HOUR };
+        saturating_floor(time, width)
     }
 
     /// The start of the first month that has retained data.
-    pub(crate) fn month_ms(self) -> i64 {
-        TimePartition::Month.start(self.hours_ms.saturating_add(1))
+    pub(crate) fn first_month(self) -> Timestamp {
+        TimePartition::Month.start(self.hours.saturating_add(Millis::ONE))
     }
 
     /// The cutoff of a tier.
-    pub(crate) fn gone_ms(self, tier: Tier) -> i64 {
+    pub(crate) fn for_tier(self, tier: Tier) -> Timestamp {
         match tier {
-            Tier::Raw => self.raw_ms,
-            Tier::Minutes => self.minutes_ms,
-            Tier::Hours => self.hours_ms,
+            Tier::Raw => self.raw,
+            Tier::Minutes => self.minutes,
+            Tier::Hours => self.hours,
         }
     }
 
@@ -157,20 +154,18 @@ impl RetentionCutoffs {
     }
 
     pub(crate) fn write(self, w: &mut Writer) {
-        for until_ms in
-            [self.raw_ms, self.minutes_ms, self.hours_ms, self.exemplars_ms, self.samples_ms]
-        {
-            w.signed(until_ms);
+        for until in [self.raw, self.minutes, self.hours, self.exemplars, self.samples] {
+            w.signed(until.as_ms());
         }
     }
 
     pub(crate) fn read(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(RetentionCutoffs {
-            raw_ms: r.signed()?,
-            minutes_ms: r.signed()?,
-            hours_ms: r.signed()?,
-            exemplars_ms: r.signed()?,
-            samples_ms: r.signed()?,
+            raw: read_time(r)?,
+            minutes: read_time(r)?,
+            hours: read_time(r)?,
+            exemplars: read_time(r)?,
+            samples: read_time(r)?,
         })
     }
 }
@@ -181,48 +176,53 @@ mod tests {
 
     use super::*;
 
-    const D: i64 = DAY_MS;
+    fn day(days: i64) -> Timestamp {
+        Timestamp::EPOCH + Millis::from_days(days)
+    }
 
     #[test]
     fn a_window_is_in_the_finest_tier_that_has_not_expired() {
         let cutoffs = RetentionCutoffs {
-            raw_ms: 3 * D,
-            minutes_ms: 2 * D,
-            hours_ms: D,
+            raw: day(3),
+            minutes: day(2),
+            hours: day(1),
             ..RetentionCutoffs::default()
         };
-        let tier = |end| cutoffs.tier(WindowEnd(end));
+        let tier = |end| cutoffs.tier(WindowEnd::at(end));
         assert_eq!(
-            [3 * D + 1, 3 * D, 2 * D, D].map(tier),
+            [day(3) + Millis::ONE, day(3), day(2), day(1)].map(tier),
             [Some(Tier::Raw), Some(Tier::Minutes), Some(Tier::Hours), None]
         );
-        let window = |end| cutoffs.window(WindowEnd(end)).0;
-        assert_eq!(window(3 * D + 10_000), 3 * D + 10_000);
-        assert_eq!(window(2 * D + 10_000), 2 * D + 60_000);
-        assert_eq!(window(2 * D + 60_000), 2 * D + 60_000);
-        assert_eq!(window(D + 10_000), D + 3_600_000);
-        assert_eq!(window(2 * D), 2 * D);
+        let window = |end| cutoffs.window(WindowEnd::at(end)).timestamp();
+        let width = Millis::from_secs(10);
+        assert_eq!(window(day(3) + width), day(3) + width);
+        assert_eq!(window(day(2) + width), day(2) + Millis::MINUTE);
+        assert_eq!(window(day(2) + Millis::MINUTE), day(2) + Millis::MINUTE);
+        assert_eq!(window(day(1) + width), day(1) + Millis::HOUR);
+        assert_eq!(window(day(2)), day(2));
     }
 
     #[test]
     fn cutoffs_move_forward_by_whole_days_and_stay_in_order() {
-        let first = RetentionCutoffs::default()
-            .moved(RetentionCutoffs { raw_ms: 2 * D + 5, ..RetentionCutoffs::default() });
-        assert_eq!(first, RetentionCutoffs { raw_ms: 2 * D, ..RetentionCutoffs::default() });
-        assert_eq!(first.moved(RetentionCutoffs { raw_ms: D, ..first }), first);
+        let first = RetentionCutoffs::default().moved(RetentionCutoffs {
+            raw: day(2) + Millis::from_ms(5),
+            ..RetentionCutoffs::default()
+        });
+        assert_eq!(first, RetentionCutoffs { raw: day(2), ..RetentionCutoffs::default() });
+        assert_eq!(first.moved(RetentionCutoffs { raw: day(1), ..first }), first);
         let next = RetentionCutoffs {
-            raw_ms: 0,
-            minutes_ms: 0,
-            hours_ms: 3 * D,
-            exemplars_ms: D + 1,
-            samples_ms: 2 * D + 1,
+            raw: day(0),
+            minutes: day(0),
+            hours: day(3),
+            exemplars: day(1) + Millis::ONE,
+            samples: day(2) + Millis::ONE,
         };
         let expected = RetentionCutoffs {
-            raw_ms: 3 * D,
-            minutes_ms: 3 * D,
-            hours_ms: 3 * D,
-            exemplars_ms: D,
-            samples_ms: 2 * D,
+            raw: day(3),
+            minutes: day(3),
+            hours: day(3),
+            exemplars: day(1),
+            samples: day(2),
         };
         assert_eq!(first.moved(next), expected);
     }
@@ -230,11 +230,11 @@ mod tests {
     #[test]
     fn the_bytes_are_pinned() {
         let cutoffs = RetentionCutoffs {
-            raw_ms: 3 * D,
-            minutes_ms: -1,
-            hours_ms: i64::MIN,
-            exemplars_ms: 1,
-            samples_ms: 2,
+            raw: day(3),
+            minutes: Timestamp::from_ms(-1),
+            hours: Timestamp::MIN,
+            exemplars: Timestamp::from_ms(1),
+            samples: Timestamp::from_ms(2),
         };
         let value = cutoffs.value();
         let hex = hex(&value);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tributary_disk::Batch;
+use tributary_time::Timestamp;
 
 use super::chunk::ChunkBuilder;
 use super::content::Stream;
@@ -17,7 +18,7 @@ const CHUNK_BYTES: usize = 8 << 10;
 pub(crate) struct RunBuilder {
     pub(crate) run: Run,
     /// The chunks that are not full yet, by stream and start of the slice.
-    open: BTreeMap<(Stream, i64), ChunkBuilder>,
+    open: BTreeMap<(Stream, Timestamp), ChunkBuilder>,
 }
 
 impl RunBuilder {
@@ -25,19 +26,19 @@ impl RunBuilder {
         RunBuilder { run, open: BTreeMap::new() }
     }
 
-    /// Adds an entry to the slice of `stream` that starts at `start_ms`. Its id must be greater
+    /// Adds an entry to the slice of `stream` that starts at `start`. Its id must be greater
     /// than all others in that slice. Full chunks go to `batch`.
     pub(crate) fn push(
         &mut self,
         batch: &mut Batch,
         stream: Stream,
-        start_ms: i64,
+        start: Timestamp,
         id: u128,
         entry: &[u8],
     ) {
-        let chunk = self.open.entry((stream, start_ms)).or_default();
+        let chunk = self.open.entry((stream, start)).or_default();
         if chunk.bytes() + entry.len() > CHUNK_BYTES {
-            put_chunk(&mut self.run, stream, start_ms, chunk, batch);
+            put_chunk(&mut self.run, stream, start, chunk, batch);
         }
         chunk.push(id, entry);
         self.run.first_id = self.run.first_id.min(id);
@@ -48,8 +49,8 @@ impl RunBuilder {
 
     /// Writes the last chunk of each slice that has been begun.
     pub(crate) fn end_slices(&mut self, batch: &mut Batch) {
-        for ((stream, start_ms), mut chunk) in std::mem::take(&mut self.open) {
-            put_chunk(&mut self.run, stream, start_ms, &mut chunk, batch);
+        for ((stream, start), mut chunk) in std::mem::take(&mut self.open) {
+            put_chunk(&mut self.run, stream, start, &mut chunk, batch);
         }
     }
 }
@@ -57,12 +58,12 @@ impl RunBuilder {
 fn put_chunk(
     run: &mut Run,
     stream: Stream,
-    start_ms: i64,
+    start: Timestamp,
     chunk: &mut ChunkBuilder,
     batch: &mut Batch,
 ) {
     let Some(last_id) = chunk.last_id() else { return };
-    let key = Slice { run, stream, start_ms }.prefix().u128(last_id).done();
+    let key = Slice { run, stream, start }.prefix().u128(last_id).done();
     let value = chunk.seal();
     run.stream_bytes[stream as usize] += value.len() as u64;
     batch.put(run.rows().family(), key, value);

@@ -2,6 +2,7 @@
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{GroupId, LayoutId};
+use tributary_time::{Millis, Timestamp};
 
 use crate::family::{DAY, EIGHT_HOURS, HOUR, RetentionCutoffs, Tier, TimePartition};
 
@@ -58,8 +59,8 @@ pub(crate) enum Stream {
     Months,
 }
 
-const FIVE_MINUTES: TimePartition = TimePartition::Part { length_ms: 5 * 60_000 };
-const TWO_HOURS: TimePartition = TimePartition::Part { length_ms: 2 * 3_600_000 };
+const FIVE_MINUTES: TimePartition = TimePartition::Part { length: Millis::from_mins(5) };
+const TWO_HOURS: TimePartition = TimePartition::Part { length: Millis::from_hours(2) };
 
 const DELTAS: u8 = 1;
 const SAMPLES: u8 = 2;
@@ -110,14 +111,16 @@ impl Content {
 
     /// The time up to which the periods of this content have expired. Deltas then move to a coarser
     /// tier, and all else is dropped.
-    pub(crate) fn cutoff_ms(self, cutoffs: RetentionCutoffs) -> i64 {
+    pub(crate) fn cutoff(self, cutoffs: RetentionCutoffs) -> Timestamp {
         match self {
-            Content::Deltas { tier, .. } => tier.map_or(i64::MIN, |tier| cutoffs.gone_ms(tier)),
-            Content::DaySums(_) => cutoffs.gone_ms(Tier::Raw),
-            Content::Samples => cutoffs.samples_ms,
-            Content::Exemplars => cutoffs.exemplars_ms,
-            Content::Index(kind) | Content::MonthIndex(kind) => kind.expired_ms(cutoffs),
-            Content::OperationSums { .. } => SeriesKind::Operations.expired_ms(cutoffs),
+            Content::Deltas { tier, .. } => {
+                tier.map_or(Timestamp::MIN, |tier| cutoffs.for_tier(tier))
+            }
+            Content::DaySums(_) => cutoffs.for_tier(Tier::Raw),
+            Content::Samples => cutoffs.samples,
+            Content::Exemplars => cutoffs.exemplars,
+            Content::Index(kind) | Content::MonthIndex(kind) => kind.expired_to(cutoffs),
+            Content::OperationSums { .. } => SeriesKind::Operations.expired_to(cutoffs),
         }
     }
 
@@ -238,12 +241,10 @@ impl SeriesKind {
     }
 
     /// The time up to which the data of this kind has expired.
-    pub(crate) fn expired_ms(self, cutoffs: RetentionCutoffs) -> i64 {
+    pub(crate) fn expired_to(self, cutoffs: RetentionCutoffs) -> Timestamp {
         match self {
-            SeriesKind::Groups | SeriesKind::Aggregates | SeriesKind::Operations => {
-                cutoffs.hours_ms
-            }
-            SeriesKind::Series => cutoffs.samples_ms,
+            SeriesKind::Groups | SeriesKind::Aggregates | SeriesKind::Operations => cutoffs.hours,
+            SeriesKind::Series => cutoffs.samples,
         }
     }
 

@@ -2,11 +2,12 @@
 
 use tributary_disk::{ColumnFamilyId, KeyRange};
 use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_time::{Millis, Timestamp};
 
 use super::content::{Content, SeriesKind, Stream};
 use crate::delete::TimeRange;
 use crate::family::blocks::Encoding;
-use crate::family::{self, Day, KeyWriter, RetentionCutoffs, Tier};
+use crate::family::{self, Day, KeyWriter, RetentionCutoffs, Tier, read_time};
 
 /// The description of a run: an immutable, sorted set of rows with one content of one tenant in one
 /// period.
@@ -15,7 +16,7 @@ pub(crate) struct Run {
     pub(crate) number: u64,
     pub(crate) content: Content,
     /// The start of the run's period.
-    pub(crate) start_ms: i64,
+    pub(crate) start: Timestamp,
     /// The last checkpoint from which the run has data. If two runs have a sample for the same
     /// time, that of the earlier one counts.
     pub(crate) last_checkpoint: u64,
@@ -25,9 +26,9 @@ pub(crate) struct Run {
     /// The number of times that the run's data has been merged, or [`FINAL_LEVEL`].
     pub(crate) level: u8,
     /// A lower bound of the times of all windows and samples in the run.
-    pub(crate) first_ms: i64,
+    pub(crate) first_time: Timestamp,
     /// An upper bound of the times of all windows and samples in the run.
-    pub(crate) last_ms: i64,
+    pub(crate) last_time: Timestamp,
     /// A lower bound of the ids of all entries.
     pub(crate) first_id: u128,
     /// An upper bound of the ids of all entries.
@@ -60,20 +61,19 @@ const WINDOWS_FOR_DAYS: u64 = 16;
 const WINDOWS_FOR_HOURS: u64 = 48;
 /// The mean number of windows in an hour from which label sets get sums by five minutes.
 const WINDOWS_FOR_FIVE_MINUTES: u64 = 192;
-const HOUR_MS: u64 = 3_600_000;
 
 impl Run {
     /// Describes a new run that has no data yet.
-    pub(crate) fn new(number: u64, content: Content, start_ms: i64, checkpoint: u64) -> Self {
+    pub(crate) fn new(number: u64, content: Content, start: Timestamp, checkpoint: u64) -> Self {
         Run {
             number,
             content,
-            start_ms,
+            start,
             last_checkpoint: checkpoint,
             version: checkpoint,
             level: 0,
-            first_ms: i64::MAX,
-            last_ms: i64::MIN,
+            first_time: Timestamp::MAX,
+            last_time: Timestamp::MIN,
             first_id: u128::MAX,
             last_id: 0,
             entries: 0,
@@ -95,22 +95,22 @@ impl Run {
     }
 
     pub(crate) fn period(&self) -> TimeRange {
-        TimeRange { from_ms: self.start_ms, to_ms: self.content.period().end(self.start_ms) }
+        TimeRange { from: self.start, to: self.content.period().end(self.start) }
     }
 
     /// The day on which the run's period begins.
     pub(crate) fn day(&self) -> Day {
-        Day::containing(self.start_ms.saturating_add(1))
+        Day::containing(self.start.saturating_add(Millis::ONE))
     }
 
     /// The part of the run's period in which it has data.
     pub(crate) fn extent(&self) -> TimeRange {
-        TimeRange { from_ms: self.first_ms.saturating_sub(1), to_ms: self.last_ms }
+        TimeRange { from: self.first_time.saturating_sub(Millis::ONE), to: self.last_time }
     }
 
-    pub(crate) fn include_times(&mut self, first_ms: i64, last_ms: i64) {
-        self.first_ms = self.first_ms.min(first_ms);
-        self.last_ms = self.last_ms.max(last_ms);
+    pub(crate) fn include_times(&mut self, first_time: Timestamp, last_time: Timestamp) {
+        self.first_time = self.first_time.min(first_time);
+        self.last_time = self.last_time.max(last_time);
     }
 
     /// Whether any of `ids`, which must ascend, lies between the run's first and last id.
@@ -122,12 +122,12 @@ impl Run {
     /// Whether this run of daily sums is still valid: it has not expired, and none of the day's
     /// `runs` has newer data.
     pub(crate) fn is_sum_of(&self, runs: &[Run], cutoffs: RetentionCutoffs) -> bool {
-        self.start_ms >= self.content.cutoff_ms(cutoffs)
+        self.start >= self.content.cutoff(cutoffs)
             && runs.iter().all(|run| run.last_checkpoint <= self.last_checkpoint)
     }
 
     pub(crate) fn is_expired(&self, cutoffs: RetentionCutoffs) -> bool {
-        self.period().to_ms <= self.content.cutoff_ms(cutoffs)
+        self.period().to <= self.content.cutoff(cutoffs)
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -148,7 +148,7 @@ impl Run {
             return stream == if has_only_days { Stream::Days } else { Stream::Values };
         };
         let is_dense = |windows_per_hour: u64| {
-            let hours = self.period().to_ms.abs_diff(self.start_ms) / HOUR_MS;
+            let hours = ((self.period().to - self.start) / Millis::HOUR) as u64;
             self.rows().is_archived && windows >= self.entries * hours * windows_per_hour
         };
         // Most queries read aggregates, so these have sums from the start.
@@ -172,12 +172,12 @@ impl Run {
     /// Encodes the description, except for the run's number, which is in the key.
     pub(crate) fn encode(&self, w: &mut Writer) {
         self.content.encode(w);
-        w.signed(self.start_ms);
+        w.signed(self.start.as_ms());
         w.varint_u64(self.last_checkpoint);
         w.varint_u64(self.version);
         w.u8(self.level);
-        w.signed(self.first_ms);
-        w.signed(self.last_ms);
+        w.signed(self.first_time.as_ms());
+        w.signed(self.last_time.as_ms());
         w.fixed(self.first_id.to_le_bytes());
         w.fixed(self.last_id.to_le_bytes());
         w.varint_u64(self.entries);
@@ -192,12 +192,12 @@ impl Run {
         Ok(Run {
             number,
             content: Content::decode(r)?,
-            start_ms: r.signed()?,
+            start: read_time(r)?,
             last_checkpoint: r.varint()?,
             version: r.varint()?,
             level: r.u8()?,
-            first_ms: r.signed()?,
-            last_ms: r.signed()?,
+            first_time: read_time(r)?,
+            last_time: read_time(r)?,
             first_id: u128::from_le_bytes(r.fixed()?),
             last_id: u128::from_le_bytes(r.fixed()?),
             entries: r.varint()?,

@@ -6,15 +6,16 @@
 
 use std::sync::{Arc, OnceLock};
 
+use tributary_time::{Millis, Timestamp};
+
 use super::content::Content;
 use super::description::{FINAL_LEVEL, Run, RunRows};
 use super::packed::PackedRuns;
 use crate::delete::TimeRange;
-use crate::family::DAY_MS;
 
 /// The age after which a period's runs are packed, measured from the start of the list's latest
 /// period.
-const PACKED_AFTER_MS: i64 = 3 * DAY_MS;
+const PACKED_AFTER: Millis = Millis::from_days(3);
 
 /// The descriptions of all runs of one tenant and content, sorted by period and then by age.
 #[derive(Debug)]
@@ -62,7 +63,7 @@ impl RunList {
 
     /// The runs whose periods overlap a range.
     pub(crate) fn overlapping(&self, range: TimeRange) -> &[Run] {
-        let is_recent = |old: &Arc<PackedRuns>| old.last.period().to_ms <= range.from_ms;
+        let is_recent = |old: &Arc<PackedRuns>| old.last.period().to <= range.from;
         let runs = if self.old.as_ref().is_none_or(is_recent) { self.recent() } else { self.all() };
         overlapping(runs, range)
     }
@@ -112,24 +113,24 @@ impl RunList {
     }
 
     pub(crate) fn insert(&mut self, run: Run) {
-        let runs = self.runs_for_change(run.start_ms);
-        let order = |run: &Run| (run.start_ms, run.last_checkpoint, run.number);
+        let runs = self.runs_for_change(run.start);
+        let order = |run: &Run| (run.start, run.last_checkpoint, run.number);
         runs.insert(runs.partition_point(|other| order(other) < order(&run)), run);
     }
 
     /// Removes a run. Returns its size in bytes, and whether the list is now empty and has to be
     /// dropped.
     pub(crate) fn remove(&mut self, run: &Run) -> (u64, bool) {
-        let start_ms = if self.recent.len() == 1 { i64::MIN } else { run.start_ms };
-        let runs = self.runs_for_change(start_ms);
+        let start = if self.recent.len() == 1 { Timestamp::MIN } else { run.start };
+        let runs = self.runs_for_change(start);
         let removed = runs.extract_if(.., |other| other.number == run.number);
         (removed.map(|run| run.bytes()).sum(), runs.is_empty())
     }
 
-    /// Returns the runs for a change in the period that starts at `start_ms`. If that period is
+    /// Returns the runs for a change in the period that starts at `start`. If that period is
     /// packed, the list is unpacked first.
-    fn runs_for_change(&mut self, start_ms: i64) -> &mut Vec<Run> {
-        if self.old.as_ref().is_some_and(|old| start_ms <= old.last.start_ms) {
+    fn runs_for_change(&mut self, start: Timestamp) -> &mut Vec<Run> {
+        if self.old.as_ref().is_some_and(|old| start <= old.last.start) {
             self.recent = self.iter().collect();
             self.old = None;
         }
@@ -143,9 +144,9 @@ impl RunList {
         if !self.content().is_for_stored_series() {
             return None;
         }
-        let before_ms = self.recent[self.recent.len() - 1].start_ms.saturating_sub(PACKED_AFTER_MS);
-        let is_old = |run: &Run| run.start_ms < before_ms && run.level == FINAL_LEVEL;
-        let periods = self.recent.chunk_by(|run, next| run.start_ms == next.start_ms);
+        let before = self.recent[self.recent.len() - 1].start.saturating_sub(PACKED_AFTER);
+        let is_old = |run: &Run| run.start < before && run.level == FINAL_LEVEL;
+        let periods = self.recent.chunk_by(|run, next| run.start == next.start);
         let count = periods.take_while(|runs| runs.iter().all(is_old)).map(<[Run]>::len).sum();
         let (old, recent) = self.recent.split_at(count);
         if old.is_empty() {
@@ -168,9 +169,9 @@ pub(crate) fn overlapping(runs: &[Run], range: TimeRange) -> &[Run] {
     if runs.is_empty() || range.is_empty() {
         return &[];
     }
-    let first_ms = runs[0].content.period().start(range.from_ms + 1);
-    let later = &runs[runs.partition_point(|run| run.start_ms < first_ms)..];
-    &later[..later.partition_point(|run| run.start_ms < range.to_ms)]
+    let first_start = runs[0].content.period().start(range.from + Millis::ONE);
+    let later = &runs[runs.partition_point(|run| run.start < first_start)..];
+    &later[..later.partition_point(|run| run.start < range.to)]
 }
 
 #[cfg(test)]
@@ -180,12 +181,12 @@ mod tests {
 
     use super::*;
 
-    const PERIOD_MS: i64 = DAY_MS / 3;
+    const PERIOD: Millis = Millis::from_hours(8);
 
     fn final_run(number: u64, period: i64) -> Run {
-        let start_ms = 20_000 * DAY_MS + period * PERIOD_MS;
-        let mut run = Run::new(number, Content::Samples, start_ms, number / 500);
-        run.include_times(start_ms + 60_000, start_ms + PERIOD_MS);
+        let start = Timestamp::EPOCH + Millis::from_days(20_000) + period * PERIOD;
+        let mut run = Run::new(number, Content::Samples, start, number / 500);
+        run.include_times(start + Millis::MINUTE, start + PERIOD);
         run.stream_bytes[0] = 900 + number % 97;
         Run { level: FINAL_LEVEL, entries: 2, largest_entry: 400 + number % 53, ..run }
     }
@@ -199,7 +200,7 @@ mod tests {
         let packed = list.packed().unwrap();
         assert!(packed.memory_bytes() < list.memory_bytes() / 10, "{}", packed.memory_bytes());
 
-        let last_days = TimeRange { from_ms: final_run(0, 1191).start_ms, ..TimeRange::ALL };
+        let last_days = TimeRange { from: final_run(0, 1191).start, ..TimeRange::ALL };
         assert_eq!(packed.overlapping(last_days).len(), 9);
         assert!(packed.packed().is_none(), "reading the last days has unpacked it");
         assert_eq!(packed.all(), list.all());
@@ -222,8 +223,8 @@ mod tests {
                     prop_assert_eq!(list.remove(&run), plain.remove(&run));
                 }
                 list = list.packed().unwrap_or(list);
-                let [from_ms, to_ms] = [period, other].map(|period| final_run(0, period).start_ms + period % 3 - 1);
-                let range = TimeRange { from_ms, to_ms };
+                let [from, to] = [period, other].map(|period| final_run(0, period).start + Millis::from_ms(period % 3 - 1));
+                let range = TimeRange { from, to };
                 prop_assert_eq!(list.overlapping(range), plain.overlapping(range));
                 prop_assert_eq!(list.all(), plain.all());
                 prop_assert_eq!(list.first(), plain.first());

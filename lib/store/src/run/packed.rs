@@ -4,6 +4,7 @@
 //! of which only those are written that differ from the row before. The format is never stored.
 
 use tributary_model::codec::{Reader, Writer};
+use tributary_time::{Millis, Timestamp};
 
 use super::content::Content;
 use super::description::Run;
@@ -12,7 +13,7 @@ const FIELDS: usize = 18;
 type Row = [u64; FIELDS];
 
 /// The unit in which the start of a period is packed. All periods begin at a full hour.
-const HOUR_MS: i64 = 3_600_000;
+const START_UNIT: Millis = Millis::HOUR;
 
 /// The packed descriptions of one or more runs with the same content.
 #[derive(Clone, Debug)]
@@ -82,21 +83,22 @@ impl PackedRuns {
 /// their bits in the mask of changed fields then fit into one byte.
 fn to_row(run: &Run) -> Row {
     let [values, five_minutes, hours, days, months] = run.stream_bytes;
+    let start_ms = run.start.as_ms();
     [
         run.number,
-        run.start_ms.div_euclid(HOUR_MS) as u64,
+        start_ms.div_euclid(START_UNIT.as_ms()) as u64,
         run.last_checkpoint,
         run.version.wrapping_sub(run.last_checkpoint),
         values,
         run.largest_entry,
         run.entries,
-        run.first_ms.wrapping_sub(run.start_ms) as u64,
-        run.last_ms.wrapping_sub(run.start_ms) as u64,
+        run.first_time.as_ms().wrapping_sub(start_ms) as u64,
+        run.last_time.as_ms().wrapping_sub(start_ms) as u64,
         (run.first_id >> u64::BITS) as u64,
         run.first_id as u64,
         (run.last_id >> u64::BITS) as u64,
         run.last_id as u64,
-        (run.start_ms.rem_euclid(HOUR_MS) as u64) << 9
+        (run.start.offset_in(START_UNIT).as_ms() as u64) << 9
             | u64::from(run.level) << 1
             | u64::from(run.has_otlp_counters),
         five_minutes,
@@ -110,17 +112,17 @@ fn from_row(content: Content, row: Row) -> Run {
     let [number, hour, last_checkpoint, version, values, largest_entry, entries, rest @ ..] = row;
     let [first_ms, last_ms, first_high, first_low, last_high, last_low, flags, sums @ ..] = rest;
     let [five_minutes, hours, days, months] = sums;
-    let start_ms = (hour as i64).wrapping_mul(HOUR_MS).wrapping_add((flags >> 9) as i64);
+    let start_ms = (hour as i64).wrapping_mul(START_UNIT.as_ms()).wrapping_add((flags >> 9) as i64);
     let id = |high: u64, low: u64| u128::from(high) << u64::BITS | u128::from(low);
     Run {
         number,
         content,
-        start_ms,
+        start: Timestamp::from_ms(start_ms),
         last_checkpoint,
         version: version.wrapping_add(last_checkpoint),
         level: (flags >> 1) as u8,
-        first_ms: start_ms.wrapping_add(first_ms as i64),
-        last_ms: start_ms.wrapping_add(last_ms as i64),
+        first_time: Timestamp::from_ms(start_ms.wrapping_add(first_ms as i64)),
+        last_time: Timestamp::from_ms(start_ms.wrapping_add(last_ms as i64)),
         first_id: id(first_high, first_low),
         last_id: id(last_high, last_low),
         entries,
@@ -142,12 +144,12 @@ mod tests {
         fields.prop_map(|(counts, stream_bytes, times, ids, level, has_otlp_counters)| Run {
             number: counts[0],
             content: Content::Samples,
-            start_ms: times[0],
+            start: Timestamp::from_ms(times[0]),
             last_checkpoint: counts[1],
             version: counts[2],
             level,
-            first_ms: times[1],
-            last_ms: times[2],
+            first_time: Timestamp::from_ms(times[1]),
+            last_time: Timestamp::from_ms(times[2]),
             first_id: ids[0],
             last_id: ids[1],
             entries: counts[3],

@@ -1,5 +1,7 @@
 //! A slice of one stream of a run: the unit in which chunks are sorted by id.
 
+use tributary_time::Timestamp;
+
 use super::content::Stream;
 use super::description::Run;
 use crate::delete::TimeRange;
@@ -9,7 +11,7 @@ use crate::family::KeyWriter;
 pub(crate) struct Slice<'a> {
     pub(crate) run: &'a Run,
     pub(crate) stream: Stream,
-    pub(crate) start_ms: i64,
+    pub(crate) start: Timestamp,
 }
 
 impl<'a> Slice<'a> {
@@ -20,7 +22,7 @@ impl<'a> Slice<'a> {
         range: TimeRange,
     ) -> impl Iterator<Item = Self> {
         let starts = run.content.slices(stream).starts(range);
-        starts.map(move |start_ms| Slice { run, stream, start_ms })
+        starts.map(move |start| Slice { run, stream, start })
     }
 
     /// The fewest slices that have an entry for each group or series of a run.
@@ -30,12 +32,12 @@ impl<'a> Slice<'a> {
     }
 
     pub(crate) fn range(self) -> TimeRange {
-        let to_ms = self.run.content.slices(self.stream).end(self.start_ms);
-        TimeRange { from_ms: self.start_ms, to_ms }
+        let to = self.run.content.slices(self.stream).end(self.start);
+        TimeRange { from: self.start, to }
     }
 
     /// The common key prefix of the slice's chunks.
     pub(crate) fn prefix(self) -> KeyWriter {
-        self.run.rows().prefix().u8(self.stream as u8).time(self.start_ms)
+        self.run.rows().prefix().u8(self.stream as u8).time(self.start)
     }
 }

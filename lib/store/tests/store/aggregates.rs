@@ -9,18 +9,18 @@ use tributary_model::{
     Tenant, WindowEnd,
 };
 use tributary_proto::{Ack, ShardId};
-use tributary_runtime::DAY_MS;
 use tributary_store::MatchOp::{Equal, NotEqual, Regex};
 use tributary_store::{
     DeleteId, DeleteRequest, GroupSelector, MatchOp, Matcher, Options, RetentionCutoffs,
     SetRetention, TimeRange, View,
 };
+use tributary_time::Timestamp;
 
-use crate::support::{RunningStore, batch_of};
+use crate::support::{RunningStore, batch_of, midnight, noon, since};
 
-const NOON_MS: i64 = DAY_MS + DAY_MS / 2;
-const ALWAYS: (i64, i64) = (i64::MIN, i64::MAX);
-const DELETED: TimeRange = TimeRange { from_ms: DAY_MS, to_ms: 2 * DAY_MS };
+const NOON: Timestamp = noon(1);
+const DAY_BEFORE: TimeRange = TimeRange { from: midnight(0), to: midnight(1) };
+const DELETED: TimeRange = TimeRange { from: midnight(1), to: midnight(2) };
 
 fn member(family: Family, service: &str, version: &str) -> Group {
     Group {
@@ -47,7 +47,7 @@ fn members() -> DeltaSet {
         let mut delta = Delta::default();
         delta.observe(&layout, 1_000_000);
         let id = group.id(&tenant);
-        let windows = BTreeMap::from([(WindowEnd(NOON_MS), delta)]);
+        let windows = BTreeMap::from([(WindowEnd::at(NOON), delta)]);
         let layout_content = content.tenant(&tenant).layout(layout.id(), &layout);
         layout_content.add(id, GroupContent { group, windows });
     }
@@ -69,7 +69,7 @@ async fn open(disk: &MemoryDisk) -> RunningStore {
 
 async fn store_with(disk: &MemoryDisk, content: &DeltaSet) -> RunningStore {
     let store = open(disk).await;
-    let batch = batch_of(ShardId(0), 1, NOON_MS, content);
+    let batch = batch_of(ShardId(0), 1, NOON, content);
     assert_eq!(store.propose(ShardId(0), batch).await, Ok(Ack::Applied));
     store
 }
@@ -97,7 +97,7 @@ fn names<'a>(groups: impl Iterator<Item = &'a Group>) -> String {
     names.into_iter().collect::<Vec<_>>().join(" ")
 }
 
-async fn found(view: &View, family: Family, matchers: &[&Matcher], range: (i64, i64)) -> String {
+async fn found(view: &View, family: Family, matchers: &[&Matcher], range: TimeRange) -> String {
     let tenant = Tenant::default();
     let found = view.find_aggregates(&tenant, &family, matchers, &Naming::default(), range).await;
     names(found.expect("it can be read").values().map(AsRef::as_ref))
@@ -108,13 +108,16 @@ async fn aggregates_are_found_by_family_labels_and_day() {
     let cart = matcher("service_name", Equal, "cart");
     let any_name = matcher("span_name", Regex, ".*");
     for view in views_of(&members().with_aggregates()).await {
-        assert_eq!(found(&view, Family::Services, &[], ALWAYS).await, "Services/cart Services/pay");
-        assert_eq!(found(&view, Family::Peers, &[], ALWAYS).await, "Peers/pay");
         assert_eq!(
-            found(&view, Family::Services, &[&cart, &any_name], ALWAYS).await,
+            found(&view, Family::Services, &[], TimeRange::ALL).await,
+            "Services/cart Services/pay"
+        );
+        assert_eq!(found(&view, Family::Peers, &[], TimeRange::ALL).await, "Peers/pay");
+        assert_eq!(
+            found(&view, Family::Services, &[&cart, &any_name], TimeRange::ALL).await,
             "Services/cart"
         );
-        assert_eq!(found(&view, Family::Services, &[], (0, DAY_MS)).await, "");
+        assert_eq!(found(&view, Family::Services, &[], DAY_BEFORE).await, "");
     }
 }
 
@@ -122,12 +125,12 @@ async fn aggregates_are_found_by_family_labels_and_day() {
 async fn the_dimensions_are_those_of_the_days_in_the_range() {
     let tenant = Tenant::default();
     for view in views_of(&members().with_aggregates()).await {
-        let dimensions = view.dimensions(&tenant, ALWAYS).await.unwrap();
+        let dimensions = view.dimensions(&tenant, TimeRange::ALL).await.unwrap();
         assert_eq!(
             dimensions.into_iter().collect::<Vec<_>>(),
             ["service.namespace", "service.version"]
         );
-        assert!(view.dimensions(&tenant, (0, DAY_MS)).await.unwrap().is_empty());
+        assert!(view.dimensions(&tenant, DAY_BEFORE).await.unwrap().is_empty());
     }
 }
 
@@ -138,17 +141,13 @@ async fn aggregates_change_no_search_and_no_statistic() {
     let any_metric = matcher(METRIC_NAME, Regex, ".+");
     let observe = async |view: &View| {
         (
-            view.find_groups(&tenant, &GroupSelector::new(&[], &naming), (i64::MIN, i64::MAX))
+            view.find_groups(&tenant, &GroupSelector::new(&[], &naming), TimeRange::ALL)
                 .await
                 .unwrap(),
-            view.find_groups(
-                &tenant,
-                &GroupSelector::new(&[&any_metric], &naming),
-                (i64::MIN, i64::MAX),
-            )
-            .await
-            .unwrap(),
-            view.find_otlp_counters(&tenant, &[], ALWAYS).await.unwrap(),
+            view.find_groups(&tenant, &GroupSelector::new(&[&any_metric], &naming), TimeRange::ALL)
+                .await
+                .unwrap(),
+            view.find_otlp_counters(&tenant, &[], TimeRange::ALL).await.unwrap(),
             view.cardinality(&tenant, 10).await.unwrap(),
             view.samples_ingested(&tenant),
         )
@@ -169,14 +168,18 @@ async fn a_search_loads_no_definitions_of_other_families() {
         matcher(METRIC_NAME, Equal, &naming.metric(&Family::Instances, Metric::Calls));
     for mut view in views_of(&members()).await {
         view.set_budget(Arc::new(|bytes| if bytes > 0 { Err("loaded".into()) } else { Ok(()) }));
-        assert_eq!(found(&view, Family::Services, &[], ALWAYS).await, "");
-        assert!(view.find_otlp_counters(&tenant, &[], ALWAYS).await.unwrap().is_empty());
+        assert_eq!(found(&view, Family::Services, &[], TimeRange::ALL).await, "");
+        assert!(view.find_otlp_counters(&tenant, &[], TimeRange::ALL).await.unwrap().is_empty());
         let instances = view
-            .find_groups(&tenant, &GroupSelector::new(&[&instances_metric], &naming), (0, i64::MAX))
+            .find_groups(
+                &tenant,
+                &GroupSelector::new(&[&instances_metric], &naming),
+                since(Timestamp::EPOCH),
+            )
             .await;
         assert!(instances.unwrap().is_empty());
         assert!(
-            view.find_groups(&tenant, &GroupSelector::new(&[], &naming), (0, i64::MAX))
+            view.find_groups(&tenant, &GroupSelector::new(&[], &naming), since(Timestamp::EPOCH))
                 .await
                 .is_err()
         );
@@ -247,24 +250,18 @@ async fn aggregates_expire_also_in_a_shard_that_has_nothing_else() {
     let tenant = Tenant::default();
     let store = store_with(&MemoryDisk::new(), &only_aggregates()).await;
     store.checkpoint().await.expect("writes");
-    let keep_from = async |raw_ms: i64, hours_ms: i64| {
-        let cutoffs = RetentionCutoffs {
-            raw_ms,
-            minutes_ms: raw_ms,
-            hours_ms,
-            exemplars_ms: raw_ms,
-            samples_ms: raw_ms,
-        };
+    let keep_from = async |raw: Timestamp, hours: Timestamp| {
+        let cutoffs = RetentionCutoffs { raw, minutes: raw, hours, exemplars: raw, samples: raw };
         let retention = SetRetention { tenant: tenant.to_string(), cutoffs };
         assert_eq!(store.propose(ShardId(0), retention).await, Ok(Ack::Applied));
         store.expire_series(&tenant).await.expect("the shard answers");
         store.checkpoint().await.expect("writes");
         store.views().remove(0)
     };
-    let march_ms = 59 * DAY_MS;
-    let downsampled = keep_from(march_ms, 0).await;
-    assert_eq!(found(&downsampled, Family::Peers, &[], ALWAYS).await, "Peers/pay");
-    let expired = keep_from(march_ms, march_ms).await;
-    assert_eq!(found(&expired, Family::Peers, &[], ALWAYS).await, "");
+    let march = midnight(59);
+    let downsampled = keep_from(march, Timestamp::EPOCH).await;
+    assert_eq!(found(&downsampled, Family::Peers, &[], TimeRange::ALL).await, "Peers/pay");
+    let expired = keep_from(march, march).await;
+    assert_eq!(found(&expired, Family::Peers, &[], TimeRange::ALL).await, "");
     assert!(expired.groups(&tenant).await.unwrap().is_empty());
 }

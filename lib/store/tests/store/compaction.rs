@@ -15,15 +15,16 @@ use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
 use tributary_store::{Options, StoreHandle, View};
+use tributary_time::{Millis, Timestamp};
 
-use crate::support::{RunningStore, everything};
+use crate::support::{RunningStore, everything, since};
 
 const SHARD: ShardId = ShardId(0);
 /// The minimum number of commits, enough for compacted rows to be compacted again.
 const COMMITS: usize = 65;
 /// The number of commits between two readers that are kept open.
 const READ_EVERY: usize = 7;
-const PARTITION_MS: i64 = 8 * 3600 * 1000;
+const PARTITION: Millis = Millis::from_hours(8);
 
 /// The layout, group, partition, minute within the partition, and duration of a span.
 type SpanPart = (u8, u8, i64, i64, u64);
@@ -32,7 +33,7 @@ type SpanPart = (u8, u8, i64, i64, u64);
 type SamplePart = (u8, i64, i64, i8);
 
 fn layouts() -> [Layout; 2] {
-    let coarse = Layout::new(60_000, vec![1_000, 1_000_000]).expect("ascends");
+    let coarse = Layout::new(Millis::MINUTE, vec![1_000, 1_000_000]).expect("ascends");
     [Layout::default(), coarse]
 }
 
@@ -57,13 +58,14 @@ fn content(spans: &[SpanPart], samples: &[SamplePart]) -> DeltaSet {
         let empty = GroupContent { group, windows: BTreeMap::new() };
         let layout_content = tenant_content.layout(layout.id(), layout);
         let group_content = layout_content.groups.entry(id).or_insert(empty);
-        let end = WindowEnd(partition * PARTITION_MS + minute * 60_000);
+        let end =
+            WindowEnd::at(Timestamp::EPOCH + partition * PARTITION + Millis::from_mins(minute));
         let delta = group_content.windows.entry(end).or_default();
         delta.observe(layout, duration_ns);
     }
     for &(number, partition, second, value) in samples {
-        let time_ms = partition * PARTITION_MS + second * 1000;
-        tenant_content.sample(&tenant, series(number), time_ms, value.into());
+        let time = Timestamp::from_secs(second) + partition * PARTITION;
+        tenant_content.sample(&tenant, series(number), time, value.into());
     }
     content
 }
@@ -82,7 +84,7 @@ fn batch(seq: u64, content: &DeltaSet) -> ProducerMessage {
         seq: Seq(seq),
         digest: Digest(content.digest()),
         // The watermark is close to all samples.
-        watermark_ms: 2 * PARTITION_MS,
+        watermark_ms: 2 * PARTITION.as_ms(),
         payload: Bytes::from(content.encode()),
     })
 }
@@ -96,11 +98,11 @@ fn view(handle: &StoreHandle) -> View {
 }
 
 /// For each group, the opening count and sum of each layout, and the windows after the opening.
-type Answers = Vec<(Vec<(u128, u128)>, Vec<(i64, Delta)>)>;
+type Answers = Vec<(Vec<(u128, u128)>, Vec<(WindowEnd, Delta)>)>;
 
-async fn answers(view: &View, groups: &[GroupId], from_ms: i64) -> Answers {
+async fn answers(view: &View, groups: &[GroupId], from: Timestamp) -> Answers {
     let tenant = Tenant::default();
-    let histories = view.group_histories(&tenant, groups, (from_ms, i64::MAX), &everything()).await;
+    let histories = view.group_histories(&tenant, groups, since(from), &everything()).await;
     let histories = histories.expect("the shard can be read").into_iter();
     histories
         .map(|history| {
@@ -109,16 +111,20 @@ async fn answers(view: &View, groups: &[GroupId], from_ms: i64) -> Answers {
             let mut windows = Vec::new();
             for layout_history in layouts {
                 openings.push((layout_history.opening.count, layout_history.opening.sum));
-                windows.extend(layout_history.windows.deltas().map(|(end, delta)| (end.0, delta)));
+                windows.extend(layout_history.windows.deltas());
             }
             (openings, windows)
         })
         .collect()
 }
 
-/// Reads the samples of each series after `from_ms`.
-async fn points(view: &View, series: &[SeriesId], from_ms: i64) -> Vec<BTreeMap<i64, SampleValue>> {
-    let histories = view.samples(&Tenant::default(), series, from_ms, i64::MAX).await;
+/// Reads the samples of each series after `from`.
+async fn points(
+    view: &View,
+    series: &[SeriesId],
+    from: Timestamp,
+) -> Vec<BTreeMap<Timestamp, SampleValue>> {
+    let histories = view.samples(&Tenant::default(), series, from, Timestamp::MAX).await;
     histories
         .expect("the shard can be read")
         .into_iter()
@@ -127,7 +133,7 @@ async fn points(view: &View, series: &[SeriesId], from_ms: i64) -> Vec<BTreeMap<
 }
 
 /// Computes the expected read results from the merged batches.
-fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
+fn expected(content: &DeltaSet, groups: &[GroupId], from: Timestamp) -> Answers {
     let tenant_content = &content.tenants[&Tenant::default()];
     let expected_for_group = |id: &GroupId| {
         let mut openings = Vec::new();
@@ -140,7 +146,7 @@ fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
             let asked = layout.classic_buckets(Layout::default().fine_bounds_ns());
             let mut opening = (0u128, 0u128);
             for (end, delta) in &group_content.windows {
-                if end.0 <= from_ms {
+                if end.timestamp() <= from {
                     opening.0 = opening.0.wrapping_add(delta.count.into());
                     opening.1 = opening.1.wrapping_add(delta.sum);
                 } else {
@@ -149,7 +155,7 @@ fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
                         *buckets.entry(asked[usize::from(*bucket)]).or_default() += weight;
                     }
                     windows
-                        .push((end.0, Delta { buckets: buckets.into_iter().collect(), ..*delta }));
+                        .push((*end, Delta { buckets: buckets.into_iter().collect(), ..*delta }));
                 }
             }
             openings.push(opening);
@@ -159,7 +165,7 @@ fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
     groups.iter().map(expected_for_group).collect()
 }
 
-async fn check(commits: &[DeltaSet], from_ms: i64) -> Result<(), TestCaseError> {
+async fn check(commits: &[DeltaSet], from: Timestamp) -> Result<(), TestCaseError> {
     let disk = MemoryDisk::new();
     let handle =
         RunningStore::start(&disk, Options { shards: 1, head_bytes: 0, ..Options::default() })
@@ -179,19 +185,19 @@ async fn check(commits: &[DeltaSet], from_ms: i64) -> Result<(), TestCaseError> 
         }
         let view = view(&handle);
         prop_assert_eq!(digest(&view).await, Digest(merged.digest()), "after commit {}", number);
-        let results = answers(&view, &groups, from_ms).await;
-        prop_assert_eq!(&results, &expected(&merged, &groups, from_ms), "after commit {}", number);
-        let samples = points(&view, &ids, from_ms).await;
+        let results = answers(&view, &groups, from).await;
+        prop_assert_eq!(&results, &expected(&merged, &groups, from), "after commit {}", number);
+        let samples = points(&view, &ids, from).await;
         readers.push((view, Digest(merged.digest()), results, samples));
     }
     prop_assert!(handle.metrics().compactions.get() > 2);
     for (view, then, results, samples) in &readers {
         prop_assert_eq!(digest(view).await, *then, "a reader that began before");
-        prop_assert_eq!(&answers(view, &groups, from_ms).await, results);
-        prop_assert_eq!(&points(view, &ids, from_ms).await, samples);
+        prop_assert_eq!(&answers(view, &groups, from).await, results);
+        prop_assert_eq!(&points(view, &ids, from).await, samples);
     }
     handle.stop().await;
-    disk.crash(from_ms as u64);
+    disk.crash(from.as_ms() as u64);
     let disk = disk.reopen();
     let handle =
         RunningStore::start(&disk, Options { shards: 1, head_bytes: 0, ..Options::default() })
@@ -207,10 +213,10 @@ proptest! {
     #[test]
     fn what_is_answered_does_not_change_with_a_compaction(
         commits in commits(),
-        from_ms in -2 * PARTITION_MS..3 * PARTITION_MS,
+        from_ms in -2 * PARTITION.as_ms()..3 * PARTITION.as_ms(),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
-        runtime.block_on(check(&commits, from_ms))?;
+        runtime.block_on(check(&commits, Timestamp::from_ms(from_ms)))?;
     }
 }
 
@@ -223,7 +229,7 @@ async fn many_new_series_are_indexed_within_five_minutes() {
         let mut content = DeltaSet::default();
         for number in 0..count {
             let labels = Labels::from_pairs([("__name__", format!("m{number}"))]);
-            content.tenant(&tenant).sample(&tenant, labels, 1000, 1.0);
+            content.tenant(&tenant).sample(&tenant, labels, Timestamp::from_secs(1), 1.0);
         }
         // Each scrape lets the shard check whether a checkpoint is due.
         for seq in 1..=22 {

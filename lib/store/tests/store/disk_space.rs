@@ -10,10 +10,10 @@ use tokio::time::{sleep, timeout};
 use tributary_disk::real::{self, RealDisk};
 use tributary_model::{DeltaSet, Labels, Tenant};
 use tributary_proto::{Ack, ProducerMessage, ShardId};
-use tributary_runtime::DAY_MS;
 use tributary_store::{Options, RetentionCutoffs, RuleWrite, SetRetention, ShardCommand};
+use tributary_time::{Millis, Timestamp};
 
-use crate::support::{RunningStore, batch_of};
+use crate::support::{RunningStore, batch_of, midnight};
 
 const SHARD: ShardId = ShardId(0);
 const SERIES: u32 = 100;
@@ -28,9 +28,9 @@ fn day(day: u32) -> DeltaSet {
     for series in 0..SERIES {
         let labels = Labels::from_pairs([("__name__", format!("m{series}"))]);
         for minute in (0..1440).step_by(10) {
-            let time_ms = i64::from(day) * DAY_MS + minute * 60_000;
+            let time = midnight(day.into()) + Millis::from_mins(minute);
             let noise = (f64::from(series) * 1440.0 + minute as f64 + f64::from(day)).sin();
-            tenant_content.sample(&tenant, labels.clone(), time_ms, noise);
+            tenant_content.sample(&tenant, labels.clone(), time, noise);
         }
     }
     content
@@ -38,7 +38,7 @@ fn day(day: u32) -> DeltaSet {
 
 fn batch(number: u32) -> ProducerMessage {
     let content = day(number);
-    batch_of(SHARD, u64::from(number) + 1, i64::from(number) * DAY_MS, &content)
+    batch_of(SHARD, u64::from(number) + 1, midnight(number.into()), &content)
 }
 
 /// Returns the total size of the SST files in a folder and its subfolders.
@@ -90,8 +90,8 @@ async fn expired_days_give_their_space_back() {
     let before = table_bytes(folder.path());
     let reader = handle.views().remove(0);
     let compactions = handle.metrics().compactions.get();
-    let until_ms = i64::from(DAYS - 1) * DAY_MS;
-    let kept = RetentionCutoffs { samples_ms: until_ms, ..RetentionCutoffs::default() };
+    let until = midnight((DAYS - 1).into());
+    let kept = RetentionCutoffs { samples: until, ..RetentionCutoffs::default() };
     let cut = SetRetention { tenant: Tenant::default().as_str().to_owned(), cutoffs: kept };
     assert_eq!(handle.propose(SHARD, cut).await, Ok(Ack::Applied));
     let smaller = async {
@@ -104,7 +104,8 @@ async fn expired_days_give_their_space_back() {
     crate::support::compactions_beyond(&handle, compactions).await;
     let tenant = Tenant::default();
     let ids: Vec<_> = reader.series(&tenant).await.expect("reads").into_keys().collect();
-    let read = reader.samples(&tenant, &ids, -1, i64::MAX).await.expect("reads");
+    let read =
+        reader.samples(&tenant, &ids, Timestamp::from_ms(-1), Timestamp::MAX).await.expect("reads");
     let points = read.iter().map(Vec::len).sum::<usize>();
     assert_eq!(points as u32, SERIES * DAYS * 144, "who began before sees all that was there");
     drop(reader);
@@ -127,8 +128,8 @@ async fn the_files_of_a_finished_day_are_not_written_again() {
         // A late sample for the middle of the history.
         let mut late = DeltaSet::default();
         let labels = Labels::from_pairs([("__name__", "late")]);
-        let time_ms = i64::from(number) * DAY_MS / 2 + 1;
-        late.tenant(&Tenant::default()).sample(&Tenant::default(), labels, time_ms, 1.0);
+        let time = Timestamp::EPOCH + Millis::from_days(number.into()) / 2 + Millis::ONE;
+        late.tenant(&Tenant::default()).sample(&Tenant::default(), labels, time, 1.0);
         let write = RuleWrite::Samples(late.encode().into());
         let command = ShardCommand::FromEvaluator { epoch: 1, write };
         assert_eq!(handle.propose(SHARD, command).await, Ok(Ack::Applied));

@@ -8,13 +8,13 @@ use tributary_model::{
     SeriesContent, SeriesId, Tenant, WindowEnd,
 };
 use tributary_proto::{Ack, BootId, EdgeId, ProducerId, ProducerMessage, Seq, ShardId};
-use tributary_runtime::DAY_MS;
 use tributary_store::{
     DeleteId, DeleteRequest, MatchOp, Matcher, Options, RetentionCutoffs, SetRetention,
     ShardCommand, TimeRange,
 };
+use tributary_time::{Millis, Timestamp};
 
-use crate::support::{RunningStore, batch_of, everything};
+use crate::support::{RunningStore, batch_of, everything, midnight, noon, since};
 
 /// The 15th of January, March and May, in days since 1970.
 const JANUARY: i64 = 14;
@@ -41,13 +41,13 @@ impl Running {
 
     /// Moves all retention cutoffs to `day`, and expires the series that have no data left.
     async fn cut(&self, day: i64) {
-        let until_ms = day * DAY_MS;
+        let until = midnight(day);
         let kept = RetentionCutoffs {
-            raw_ms: until_ms,
-            minutes_ms: until_ms,
-            hours_ms: until_ms,
-            exemplars_ms: until_ms,
-            samples_ms: until_ms,
+            raw: until,
+            minutes: until,
+            hours: until,
+            exemplars: until,
+            samples: until,
         };
         self.apply(SetRetention { tenant: "default".into(), cutoffs: kept }).await;
         self.store.expire_series(&Tenant::default()).await.expect("the shard answers");
@@ -66,8 +66,9 @@ impl Running {
         let view = self.store.views().remove(0);
         let tenant = Tenant::default();
         let ids = [group(number).id(&Tenant::default())];
-        let histories =
-            view.group_histories(&tenant, &ids, (i64::MAX - 1, i64::MAX), &everything()).await;
+        let histories = view
+            .group_histories(&tenant, &ids, since(Timestamp::MAX - Millis::ONE), &everything())
+            .await;
         let history = histories.expect("it can be read").remove(0);
         history.layouts.values().map(|layout| layout.opening.count / 1024).sum()
     }
@@ -82,12 +83,12 @@ fn group(number: u8) -> Group {
 fn batch(seq: u64, day: i64, groups: &[u8]) -> ProducerMessage {
     let tenant = Tenant::default();
     let layout = Layout::default();
-    let noon = day * DAY_MS + DAY_MS / 2;
+    let noon = noon(day);
     let mut content = DeltaSet::default();
     for number in groups {
         let mut delta = Delta::default();
         delta.observe(&layout, 5_000_000);
-        let windows = BTreeMap::from([(WindowEnd(noon), delta)]);
+        let windows = BTreeMap::from([(WindowEnd::at(noon), delta)]);
         let layout_content = content.tenant(&tenant).layout(layout.id(), &layout);
         let id: GroupId = group(*number).id(&tenant);
         layout_content.groups.insert(id, GroupContent { group: group(*number), windows });
@@ -134,7 +135,7 @@ async fn a_series_that_was_deleted_and_has_expired_does_not_affect_others() {
     running.apply(batch(2, MAY, &[2])).await;
     running.store.checkpoint().await.expect("writes");
     let tenant = Tenant::default();
-    let until_may = TimeRange { from_ms: i64::MIN, to_ms: (MAY + 1) * DAY_MS };
+    let until_may = TimeRange { from: Timestamp::MIN, to: midnight(MAY + 1) };
     let series = Vec::new();
     let id = DeleteId(1);
     let deletion = DeleteRequest {
@@ -153,9 +154,9 @@ async fn a_series_that_was_deleted_and_has_expired_does_not_affect_others() {
     // The labels of a deleted series stay for as long as their day.
     assert_eq!(running.named().await, (1, 1));
     let view = running.store.views().remove(0);
-    let found = view.find_series(&Tenant::default(), &[], MAY * DAY_MS, i64::MAX).await;
+    let found = view.find_series(&Tenant::default(), &[], midnight(MAY), Timestamp::MAX).await;
     let ids: Vec<_> = found.expect("it can be read").into_keys().collect();
-    let samples = view.samples(&Tenant::default(), &ids, MAY * DAY_MS, i64::MAX).await;
+    let samples = view.samples(&Tenant::default(), &ids, midnight(MAY), Timestamp::MAX).await;
     assert_eq!(samples.expect("it can be read"), [[]]);
     running.end().await;
 }
@@ -171,7 +172,7 @@ async fn only_deletes_that_hide_data_count_towards_the_limit() {
             groups: None,
             naming: Default::default(),
             series: vec![Matcher::new("__name__", MatchOp::Equal, metric).expect("no regex")],
-            range: TimeRange { from_ms: 0, to_ms: MARCH * DAY_MS },
+            range: TimeRange { from: Timestamp::EPOCH, to: midnight(MARCH) },
         };
         running.store.delete_in(ShardId(0), deletion).await
     };
@@ -192,20 +193,20 @@ async fn an_expired_producer_stays_closed() {
     let running = Running::open(&disk).await;
     let producer = |boot| ProducerId { edge: EdgeId([1; 16]), boot: BootId([boot; 8]) };
     let propose = async |command: ShardCommand| running.store.propose(ShardId(0), command).await;
-    let sealed = |boot, watermark_ms| ProducerMessage::Watermark {
+    let sealed = |boot, watermark: Timestamp| ProducerMessage::Watermark {
         producer: producer(boot),
         after: Seq(0),
-        watermark_ms,
+        watermark_ms: watermark.as_ms(),
     };
     running.apply(batch(1, JANUARY, &[1])).await;
     running.apply(ProducerMessage::Close { producer: producer(1), after: Seq(1) }).await;
-    running.apply(sealed(2, MARCH * DAY_MS)).await;
-    let until_ms = MAY * DAY_MS;
-    running.apply(ShardCommand::ExpireProducers { until_ms }).await;
+    running.apply(sealed(2, midnight(MARCH))).await;
+    let until = midnight(MAY);
+    running.apply(ShardCommand::ExpireProducers { until }).await;
     // Producers expire only up to the lowest watermark of the live producers.
-    assert_eq!(propose(ShardCommand::ExpireProducers { until_ms }).await, Ok(Ack::Duplicate));
+    assert_eq!(propose(ShardCommand::ExpireProducers { until }).await, Ok(Ack::Duplicate));
     assert_eq!(propose(batch(1, JANUARY, &[1]).into()).await, Ok(Ack::ProducerClosed));
-    running.apply(sealed(3, MARCH * DAY_MS + 1)).await;
+    running.apply(sealed(3, midnight(MARCH) + Millis::ONE)).await;
     running.end().await;
     let running = Running::open(&disk.reopen()).await;
     let again = running.store.propose(ShardId(0), batch(1, JANUARY, &[1])).await;

@@ -10,7 +10,8 @@ use tributary_model::{
     Delta, DeltaSet, Group, GroupContent, Labels, Layout, SPAN_WEIGHT, SeriesId, Tenant, WindowEnd,
 };
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
-use tributary_store::{Options, Projection, View};
+use tributary_store::{Options, Projection, TimeRange, View};
+use tributary_time::{Millis, Timestamp};
 use tributary_wal::streams;
 
 use crate::support::{RunningStore, batch_of};
@@ -31,16 +32,17 @@ fn batch(seq: u64) -> ProducerMessage {
     let tenant = Tenant::default();
     let layout = Layout::default();
     let mut content = DeltaSet::default();
-    let time_ms = seq as i64 * 1000;
+    let time = Timestamp::from_secs(seq as i64);
     let value = seq as f64;
-    content.tenant(&tenant).sample(&tenant, series(), time_ms, value);
+    content.tenant(&tenant).sample(&tenant, series(), time, value);
     let mut delta = Delta::default();
     delta.observe(&layout, seq);
-    let windows = [(WindowEnd(seq as i64 * i64::from(layout.window_ms())), delta)].into();
+    let windows =
+        [(WindowEnd::at(Timestamp::EPOCH + seq as i64 * layout.window_width()), delta)].into();
     let group_content = GroupContent { group: group(), windows };
     let layout_content = content.tenant(&tenant).layout(layout.id(), &layout);
     layout_content.groups.insert(group().id(&tenant), group_content);
-    batch_of(SHARD, seq, time_ms, &content)
+    batch_of(SHARD, seq, time, &content)
 }
 
 struct Shard {
@@ -80,10 +82,11 @@ impl Shard {
 
     async fn spans(&self) -> u128 {
         let tenant = Tenant::default();
-        let all_time = (i64::MIN, i64::MAX);
         let ids = [group().id(&tenant)];
-        let read =
-            self.view().group_histories(&tenant, &ids, all_time, &Projection::default()).await;
+        let read = self
+            .view()
+            .group_histories(&tenant, &ids, TimeRange::ALL, &Projection::default())
+            .await;
         let layouts = read.expect("the shard can be read").remove(0).layouts.into_values();
         let units = layouts.flat_map(|layout_history| layout_history.windows.counts().to_vec());
         units.map(u128::from).sum::<u128>() / u128::from(SPAN_WEIGHT)
@@ -101,9 +104,9 @@ impl Shard {
 async fn seconds(view: &View) -> Result<Vec<i64>, String> {
     let tenant = Tenant::default();
     let id = SeriesId::from_labels(&tenant, &series());
-    let read = view.samples(&tenant, &[id], i64::MIN, i64::MAX - 1).await;
+    let read = view.samples(&tenant, &[id], Timestamp::MIN, Timestamp::MAX - Millis::ONE).await;
     let times = read.map_err(|error| error.to_string())?.remove(0).into_iter();
-    Ok(times.map(|(time_ms, _)| time_ms / 1000).collect())
+    Ok(times.map(|(time, _)| time.as_secs()).collect())
 }
 
 fn flushes_fail(disk: &MemoryDisk) {

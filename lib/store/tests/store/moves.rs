@@ -14,11 +14,11 @@ use tokio::time::advance;
 use tributary_disk::memory::MemoryDisk;
 use tributary_disk::{ColumnFamilies, Disk, DiskError, ErrorKind, File, Files, Lock};
 use tributary_proto::{Ack, ProducerMessage, ProposeError, Seq, ShardId};
-use tributary_runtime::DAY_MS;
 use tributary_store::export::ExportError;
 use tributary_store::{Options, RetentionCutoffs, SetRetention, StoreHandle};
+use tributary_time::Timestamp;
 
-use crate::support::{RunningStore, producer};
+use crate::support::{RunningStore, midnight, producer};
 
 const SHARD: ShardId = ShardId(0);
 
@@ -51,7 +51,11 @@ async fn the_first_watermark_of_a_producer_holds_completeness_back_after_a_crash
         disk.crash(seed);
         let store = open(&disk.reopen(), 1).await;
         assert_eq!(speak(&store, 9).await, Ok(Ack::Applied));
-        assert_eq!(store.views()[0].completeness().complete_to_ms, Some(1), "seed {seed}");
+        assert_eq!(
+            store.views()[0].completeness().complete_to,
+            Some(Timestamp::from_ms(1)),
+            "seed {seed}"
+        );
     }
 }
 
@@ -105,14 +109,9 @@ async fn what_cannot_be_imported_changes_nothing() {
 #[tokio::test(start_paused = true)]
 async fn an_export_holds_an_entry_that_changed_nothing() {
     let store = open(&MemoryDisk::new(), 1).await;
-    let gone_ms = 90 * DAY_MS;
-    let kept = RetentionCutoffs {
-        raw_ms: gone_ms,
-        minutes_ms: gone_ms,
-        hours_ms: gone_ms,
-        exemplars_ms: gone_ms,
-        samples_ms: gone_ms,
-    };
+    let gone = midnight(90);
+    let kept =
+        RetentionCutoffs { raw: gone, minutes: gone, hours: gone, exemplars: gone, samples: gone };
     store
         .propose(SHARD, SetRetention { tenant: "default".into(), cutoffs: kept })
         .await

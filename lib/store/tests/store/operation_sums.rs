@@ -8,13 +8,13 @@ use tributary_model::{
     Delta, DeltaSet, Group, GroupContent, Labels, Layout, Naming, Tenant, WindowEnd,
 };
 use tributary_proto::{Ack, ShardId};
-use tributary_runtime::DAY_MS;
 use tributary_store::{
     DeleteId, DeleteRequest, GroupSelector, MatchOp, Matcher, Options, Precision, RetentionCutoffs,
     SetRetention, TimeRange, WindowRequest, WindowVisitor,
 };
+use tributary_time::{Millis, Timestamp};
 
-use crate::support::{RunningStore, batch_of};
+use crate::support::{RunningStore, batch_of, midnight, noon};
 
 const SHARD: ShardId = ShardId(0);
 /// January and nine days of February. One more day has data, so that these have ended.
@@ -62,12 +62,12 @@ impl Deployments {
             let group = Group { service: "cart".into(), dimensions, ..Group::default() };
             let mut delta = Delta::default();
             delta.observe(&layout, 1_000_000);
-            let windows = BTreeMap::from([(WindowEnd(day * DAY_MS + DAY_MS / 2), delta)]);
+            let windows = BTreeMap::from([(WindowEnd::at(noon(day)), delta)]);
             let layout_content = content.tenant(&tenant).layout(layout.id(), &layout);
             layout_content.add(group.id(&tenant), GroupContent { group, windows });
         }
         self.batches += 1;
-        let batch = batch_of(SHARD, self.batches, 0, &content);
+        let batch = batch_of(SHARD, self.batches, Timestamp::EPOCH, &content);
         assert_eq!(self.store.propose(SHARD, batch).await, Ok(Ack::Applied));
     }
 
@@ -84,13 +84,13 @@ impl Deployments {
         }
     }
 
-    async fn read(&self, cuts_ms: &[i64]) -> Read {
+    async fn read(&self, cuts: &[Timestamp]) -> Read {
         let tenant = Tenant::default();
         let naming = Naming::default();
         let view = self.store.views().remove(0);
         let selector = GroupSelector::new(&[], &naming);
-        let all_days = TimeRange { from_ms: 0, to_ms: DAYS * DAY_MS };
-        let precision = Precision { cuts_ms, idle_ms: 3_600_000 };
+        let all_days = TimeRange { from: midnight(0), to: midnight(DAYS) };
+        let precision = Precision { cuts, idle: Millis::HOUR };
         let found = view.find_operations(&tenant, &selector, all_days, precision).await;
         let mut read = Read { groups: 0, spans: 0 };
         for (range, groups) in found.expect("it can be read") {
@@ -99,9 +99,9 @@ impl Deployments {
                 range,
                 sums: true,
                 buckets: true,
-                values_after_ms: i64::MIN,
+                values_after: Timestamp::MIN,
                 counters: false,
-                cuts_ms: Some(cuts_ms),
+                cuts: Some(cuts),
             };
             view.read_windows(&tenant, &ids, &request, &mut read).await.expect("it can be read");
         }
@@ -117,11 +117,11 @@ async fn open(disk: &MemoryDisk) -> RunningStore {
 async fn all_versions_are_one_group_also_after_rollups_and_a_restart() {
     let disk = MemoryDisk::new();
     let deployments = Deployments::new(&disk).await;
-    let midnights: Vec<_> = (0..=DAYS).map(|day| day * DAY_MS).collect();
+    let midnights: Vec<_> = (0..=DAYS).map(midnight).collect();
     assert_eq!(deployments.read(&midnights).await, Read { groups: 1, spans: 40 });
 
     let cutoffs =
-        RetentionCutoffs { raw_ms: 35 * DAY_MS, minutes_ms: 20 * DAY_MS, ..Default::default() };
+        RetentionCutoffs { raw: midnight(35), minutes: midnight(20), ..Default::default() };
     deployments.set_retention(cutoffs).await;
     deployments.compact().await;
     deployments.store.stop().await;
@@ -132,7 +132,10 @@ async fn all_versions_are_one_group_also_after_rollups_and_a_restart() {
 #[tokio::test(start_paused = true)]
 async fn day_with_a_cut_is_read_from_its_label_sets() {
     let deployments = Deployments::new(&MemoryDisk::new()).await;
-    assert_eq!(deployments.read(&[10 * DAY_MS + 1]).await, Read { groups: 3, spans: 40 });
+    assert_eq!(
+        deployments.read(&[midnight(10) + Millis::ONE]).await,
+        Read { groups: 3, spans: 40 }
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -13,10 +13,12 @@ use tributary_proto::{Ack, ProducerMessage, ShardId};
 use tributary_runtime::Shutdown;
 use tributary_runtime::testing::ManualClock;
 use tributary_store::{Options, ScrubHandle, Scrubber};
+use tributary_time::{Millis, Timestamp};
 
-use crate::support::{RunningStore, batch_of, everything, producer};
+use crate::support::{RunningStore, batch_of, everything, producer, since};
 
-const PARTITION_MS: i64 = 8 * 3600 * 1000;
+const NOW: Timestamp = Timestamp::from_secs(1000);
+const PARTITION: Millis = Millis::from_hours(8);
 const GROUPS: u8 = 6;
 const PATIENCE: Duration = Duration::from_secs(60);
 const SHARD_DIR: &str = "shards/00000";
@@ -35,7 +37,7 @@ impl Running {
 
     async fn open_with(disk: &MemoryDisk, options: Options) -> Self {
         let store = RunningStore::start(disk, options).await.expect("opens");
-        let clock = Arc::new(ManualClock::at_ms(1_000_000));
+        let clock = Arc::new(ManualClock::at(NOW));
         let (scrubber, scrub) =
             Scrubber::new(store.clone(), Arc::new(disk.clone()), Duration::ZERO, clock);
         let (stop, stopped) = Shutdown::channel();
@@ -53,13 +55,12 @@ impl Running {
         self.store.checkpoint().await.expect("writes");
     }
 
-    /// Returns each group's count up to `from_ms`, and its number of windows after that time.
-    async fn counts(&self, from_ms: i64) -> Vec<(u128, usize)> {
+    /// Returns each group's count up to `from`, and its number of windows after that time.
+    async fn counts(&self, from: Timestamp) -> Vec<(u128, usize)> {
         let ids: Vec<_> = (0..GROUPS).map(id).collect();
         let view = self.store.views().remove(0);
-        let histories = view
-            .group_histories(&Tenant::default(), &ids, (from_ms, i64::MAX), &everything())
-            .await;
+        let histories =
+            view.group_histories(&Tenant::default(), &ids, since(from), &everything()).await;
         let histories = histories.expect("the shard can be read").into_iter();
         histories
             .map(|history| {
@@ -86,13 +87,13 @@ fn batch(seq: u64, partition: i64) -> ProducerMessage {
     for number in 0..GROUPS {
         let mut delta = Delta::default();
         delta.observe(&layout, 5_000_000);
-        let end = WindowEnd(partition * PARTITION_MS + seq as i64 * 10_000);
+        let end = WindowEnd::at(Timestamp::from_secs(seq as i64 * 10) + partition * PARTITION);
         let group_content =
             GroupContent { group: group(number), windows: BTreeMap::from([(end, delta)]) };
         let layout_content = content.tenant(&tenant).layout(layout.id(), &layout);
         layout_content.groups.insert(id(number), group_content);
     }
-    batch_of(ShardId(0), seq, seq as i64, &content)
+    batch_of(ShardId(0), seq, Timestamp::from_ms(seq as i64), &content)
 }
 
 /// Flips a bit in each row of the archive, which has the first partition.
@@ -114,11 +115,11 @@ async fn a_damaged_row_makes_its_shard_fail_until_the_data_is_replaced() {
     let disk = MemoryDisk::new();
     let running = filled(&disk).await;
     running.store.export("before", &[ShardId(0)]).await.expect("the disk is well");
-    assert_eq!(running.counts(0).await, [(0, 24); GROUPS as usize]);
+    assert_eq!(running.counts(Timestamp::EPOCH).await, [(0, 24); GROUPS as usize]);
     damage_the_archive(&disk);
     assert!(running.store.failed_shards().is_empty(), "nobody has read it yet");
     let progress = running.scrub.round(PATIENCE).await;
-    assert_eq!((progress.rounds, progress.shard, progress.ended_ms), (1, None, 1_000_000));
+    assert_eq!((progress.rounds, progress.shard, progress.ended), (1, None, NOW));
     let failed = running.store.failed_shards();
     let [failed] = &failed[..] else { panic!("{failed:?}") };
     assert!(failed.to_string().contains("docs/guides/backup.md"), "{failed}");
@@ -126,7 +127,7 @@ async fn a_damaged_row_makes_its_shard_fail_until_the_data_is_replaced() {
     assert!(refused.is_retryable(), "{refused}");
     running.store.import(ShardId(0), &running.store, "before").await.expect("the disk is well");
     running.apply(25, 3).await;
-    assert_eq!(running.counts(0).await, [(0, 25); GROUPS as usize]);
+    assert_eq!(running.counts(Timestamp::EPOCH).await, [(0, 25); GROUPS as usize]);
     running.end().await;
 }
 
@@ -137,7 +138,8 @@ async fn a_reader_that_meets_a_damaged_row_makes_the_shard_fail() {
     damage_the_archive(&disk);
     let tenant = Tenant::default();
     let view = running.store.views().remove(0);
-    let read = view.group_histories(&tenant, &[id(2)], (0, i64::MAX), &everything()).await;
+    let read =
+        view.group_histories(&tenant, &[id(2)], since(Timestamp::EPOCH), &everything()).await;
     assert_eq!(read.map(drop).expect_err("it is damaged").kind, ErrorKind::Corrupt);
     let failed = async {
         while running.store.failed_shards().is_empty() {
@@ -173,6 +175,6 @@ async fn what_is_damaged_in_the_log_becomes_rows_while_memory_has_it() {
     tokio::time::timeout(PATIENCE, written).await.expect("nobody else asked for it");
     running.end().await;
     let running = Running::open(&disk).await;
-    assert_eq!(running.counts(0).await, [(0, 1); GROUPS as usize]);
+    assert_eq!(running.counts(Timestamp::EPOCH).await, [(0, 1); GROUPS as usize]);
     running.end().await;
 }

@@ -14,27 +14,27 @@ use tributary_model::{
     Delta, DeltaSet, Family, Group, GroupContent, GroupId, Layout, Naming, Tenant, WindowEnd,
 };
 use tributary_proto::{Ack, ShardId};
-use tributary_runtime::DAY_MS;
 use tributary_store::{
     CounterSum, DeleteId, DeleteRequest, MatchOp, Matcher, Options, ReadCounters, ReadCounts,
     RetentionCutoffs, SetRetention, TimeRange, View, WindowRequest, WindowVisitor,
 };
+use tributary_time::{Millis, Timestamp};
 
-use crate::support::{RunningStore, batch_of};
+use crate::support::{RunningStore, batch_of, midnight};
 
 const SHARD: ShardId = ShardId(0);
-const MINUTE_MS: i64 = 60_000;
-const HOUR_MS: i64 = 60 * MINUTE_MS;
+/// The width of the windows in most tests.
+const WIDTH: Millis = Millis::from_secs(10);
 /// The 31st of January. The data begins on the last day of a month, since rollups are made by month.
-const START_MS: i64 = 30 * DAY_MS;
+const START: Timestamp = midnight(30);
 const GROUPS: u8 = 3;
 
 /// Spans of one group in every `distance`th window.
 #[derive(Clone, Debug)]
 struct Burst {
     group: u8,
-    width_ms: i64,
-    from_ms: i64,
+    width: Millis,
+    from: Timestamp,
     windows: i64,
     distance: i64,
 }
@@ -71,7 +71,7 @@ impl Shard {
         match step {
             Step::Add(burst) => {
                 self.batches += 1;
-                let batch = batch_of(SHARD, self.batches, START_MS, &content(burst));
+                let batch = batch_of(SHARD, self.batches, START, &content(burst));
                 assert_eq!(self.store.propose(SHARD, batch).await, Ok(Ack::Applied));
             }
             Step::Checkpoint => self.store.checkpoint().await.expect("writes"),
@@ -96,13 +96,13 @@ impl Shard {
                 self.store.delete(request).await.expect("the shard answers");
             }
             Step::Retain(days) => {
-                let [raw_ms, minutes_ms, hours_ms] = days.map(|day| START_MS + day * DAY_MS);
+                let [raw, minutes, hours] = days.map(|day| START + day * Millis::DAY);
                 let cutoffs = RetentionCutoffs {
-                    raw_ms,
-                    minutes_ms,
-                    hours_ms,
-                    exemplars_ms: 0,
-                    samples_ms: 0,
+                    raw,
+                    minutes,
+                    hours,
+                    exemplars: Timestamp::EPOCH,
+                    samples: Timestamp::EPOCH,
                 };
                 let retention = SetRetention { tenant: "default".into(), cutoffs };
                 self.store.propose(SHARD, retention).await.expect("the shard answers");
@@ -129,14 +129,14 @@ fn ids() -> Vec<GroupId> {
 
 fn content(burst: &Burst) -> DeltaSet {
     let tenant = Tenant::default();
-    let layout = Layout::new(burst.width_ms as u32, vec![5_000_000]).expect("it divides a day");
+    let layout = Layout::new(burst.width, vec![5_000_000]).expect("it divides a day");
     let mut windows = BTreeMap::new();
     for number in 0..burst.windows {
-        let window = burst.from_ms / burst.width_ms + 1 + number * burst.distance;
+        let window = (burst.from - Timestamp::EPOCH) / burst.width + 1 + number * burst.distance;
         let mut delta = Delta::default();
         let weight = if window % 7 == 0 { 2500 } else { 1024 };
         delta.observe_weighted(&layout, (window % 13 + 1).pow(2) as u64 * 300_000, weight);
-        windows.insert(WindowEnd(window * burst.width_ms), delta);
+        windows.insert(WindowEnd::at(Timestamp::EPOCH + window * burst.width), delta);
     }
     let group = group(burst.group);
     let mut content = DeltaSet::default();
@@ -146,17 +146,17 @@ fn content(burst: &Burst) -> DeltaSet {
 }
 
 /// A span at a later time, which ends all earlier partitions of this width.
-fn later(width_ms: i64, from_ms: i64) -> Step {
-    Step::Add(Burst { group: 0, width_ms, from_ms, windows: 1, distance: 1 })
+fn later(width: Millis, from: Timestamp) -> Step {
+    Step::Add(Burst { group: 0, width, from, windows: 1, distance: 1 })
 }
 
 /// What a read has passed, by group and window width.
 #[derive(Debug, Default, PartialEq)]
 struct Passed {
     /// The sum between two cuts, by the index of the later cut, with its first and last window.
-    sums: BTreeMap<(usize, u32, usize), (Delta, WindowEnd, WindowEnd)>,
-    hidden: BTreeMap<(usize, u32, WindowEnd), u64>,
-    openings: BTreeMap<(usize, u32), u128>,
+    sums: BTreeMap<(usize, Millis, usize), (Delta, WindowEnd, WindowEnd)>,
+    hidden: BTreeMap<(usize, Millis, WindowEnd), u64>,
+    openings: BTreeMap<(usize, Millis), u128>,
     deleted: Vec<Vec<TimeRange>>,
     ended: usize,
 }
@@ -174,18 +174,19 @@ impl WindowVisitor for Collector<'_> {
     }
 
     fn window(&mut self, layout: &Arc<Layout>, first: WindowEnd, last: WindowEnd, delta: &Delta) {
-        let WindowRequest { range, sums, buckets, values_after_ms, cuts_ms, .. } = self.request;
-        let next_cut = |end: WindowEnd| cuts_ms.unwrap_or(&[]).partition_point(|cut| *cut < end.0);
+        let WindowRequest { range, sums, buckets, values_after, cuts, .. } = self.request;
+        let next_cut =
+            |end: WindowEnd| cuts.unwrap_or(&[]).partition_point(|cut| *cut < end.timestamp());
         assert_eq!(next_cut(first), next_cut(last), "a sum has windows on both sides of a cut");
-        assert!(range.contains(first.0) && range.contains(last.0));
+        assert!(range.contains(first.timestamp()) && range.contains(last.timestamp()));
         let mut defined = delta.clone();
-        if !sums || last.0 <= values_after_ms {
+        if !sums || last.timestamp() <= values_after {
             defined.sum = 0;
         }
-        if !buckets || last.0 <= values_after_ms {
+        if !buckets || last.timestamp() <= values_after {
             defined.buckets.clear();
         }
-        let key = (self.passed.ended, layout.window_ms(), next_cut(last));
+        let key = (self.passed.ended, layout.window_width(), next_cut(last));
         let sum = self.passed.sums.entry(key).or_insert((Delta::default(), first, last));
         sum.0.merge(&defined);
         sum.1 = sum.1.min(first);
@@ -194,14 +195,14 @@ impl WindowVisitor for Collector<'_> {
 
     fn hidden(&mut self, layout: &Arc<Layout>, end: WindowEnd, delta: &Delta) {
         if self.request.counters {
-            let key = (self.passed.ended, layout.window_ms(), end);
+            let key = (self.passed.ended, layout.window_width(), end);
             *self.passed.hidden.entry(key).or_default() += delta.count;
         }
     }
 
     fn opening(&mut self, layout: &Arc<Layout>, sum: &CounterSum) {
         if self.request.counters {
-            let key = (self.passed.ended, layout.window_ms());
+            let key = (self.passed.ended, layout.window_width());
             *self.passed.openings.entry(key).or_default() += sum.count;
         }
     }
@@ -211,14 +212,14 @@ impl WindowVisitor for Collector<'_> {
     }
 }
 
-fn everything_in(from_ms: i64, to_ms: i64) -> WindowRequest<'static> {
+fn everything_in(from: Timestamp, to: Timestamp) -> WindowRequest<'static> {
     WindowRequest {
-        range: TimeRange { from_ms, to_ms },
+        range: TimeRange { from, to },
         sums: true,
         buckets: true,
-        values_after_ms: i64::MIN,
+        values_after: Timestamp::MIN,
         counters: true,
-        cuts_ms: None,
+        cuts: None,
     }
 }
 
@@ -226,7 +227,7 @@ fn everything_in(from_ms: i64, to_ms: i64) -> WindowRequest<'static> {
 async fn checked_read(mut view: View, request: WindowRequest<'_>) -> (Passed, ReadCounts) {
     let tenant = Tenant::default();
     let mut single = Collector { request, passed: Passed::default() };
-    let everything = everything_in(request.range.from_ms, request.range.to_ms);
+    let everything = everything_in(request.range.from, request.range.to);
     view.read_windows(&tenant, &ids(), &everything, &mut single).await.expect("reads");
     let counters = Arc::new(ReadCounters::default());
     view.set_counters(counters.clone());
@@ -243,18 +244,17 @@ fn spans(passed: &Passed) -> u64 {
 
 /// One group has a span in every window of a day, and all of it is in final runs.
 async fn compacted_day() -> Shard {
-    let day = Burst { group: 1, width_ms: 10_000, from_ms: START_MS, windows: 8640, distance: 1 };
-    let next = Burst { from_ms: START_MS + DAY_MS + 3 * HOUR_MS, windows: 1, ..day };
+    let day = Burst { group: 1, width: WIDTH, from: START, windows: 8640, distance: 1 };
+    let next = Burst { from: START + Millis::DAY + Millis::from_hours(3), windows: 1, ..day };
     Shard::after([Step::Add(day), Step::Add(next), Step::Compact]).await
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_long_range_reads_fine_sums_only_at_its_ends() {
     let shard = compacted_day().await;
-    let from_ms = START_MS + 47 * MINUTE_MS + 20_000;
-    let to_ms = START_MS + 22 * HOUR_MS + 26 * MINUTE_MS + 47_000;
-    let request =
-        WindowRequest { counters: false, cuts_ms: Some(&[]), ..everything_in(from_ms, to_ms) };
+    let from = START + Millis::from_mins(47) + Millis::from_secs(20);
+    let to = START + Millis::from_hours(22) + Millis::from_mins(26) + Millis::from_secs(47);
+    let request = WindowRequest { counters: false, cuts: Some(&[]), ..everything_in(from, to) };
     let (passed, counts) = checked_read(shard.view(), request).await;
     assert_eq!(spans(&passed), 16 + 7 * 30 + 21 * 360 + 10);
     assert_eq!(
@@ -267,22 +267,22 @@ async fn a_long_range_reads_fine_sums_only_at_its_ends() {
 #[tokio::test(start_paused = true)]
 async fn a_whole_day_of_aggregates_is_one_sum_that_follows_late_data() {
     let mut shard = compacted_day().await;
-    let day = everything_in(START_MS, START_MS + DAY_MS);
-    let request = WindowRequest { cuts_ms: Some(&[]), ..day };
+    let day = everything_in(START, START + Millis::DAY);
+    let request = WindowRequest { cuts: Some(&[]), ..day };
     let read = async |shard: &Shard| {
         let (passed, counts) = checked_read(shard.view(), request).await;
         (spans(&passed), counts.rows)
     };
     assert_eq!(read(&shard).await, (8640, 1));
 
-    let late = Burst { group: 1, width_ms: 10_000, from_ms: START_MS, windows: 1, distance: 1 };
+    let late = Burst { group: 1, width: WIDTH, from: START, windows: 1, distance: 1 };
     shard.take(&Step::Add(late)).await;
     assert_eq!(read(&shard).await, (8641, 1));
     shard.take(&Step::Checkpoint).await;
     assert_eq!(read(&shard).await, (8641, 4));
     // Late data becomes final after two more checkpoints.
     for hour in [4, 5] {
-        shard.take(&later(10_000, START_MS + DAY_MS + hour * HOUR_MS)).await;
+        shard.take(&later(WIDTH, START + Millis::DAY + hour * Millis::HOUR)).await;
         shard.take(&Step::Compact).await;
     }
     assert_eq!(read(&shard).await, (8641, 1));
@@ -291,11 +291,11 @@ async fn a_whole_day_of_aggregates_is_one_sum_that_follows_late_data() {
 #[tokio::test(start_paused = true)]
 async fn label_sets_get_finer_sums_the_more_windows_they_have() {
     let request =
-        WindowRequest { cuts_ms: Some(&[]), ..everything_in(START_MS, START_MS + 10 * HOUR_MS) };
+        WindowRequest { cuts: Some(&[]), ..everything_in(START, START + Millis::from_hours(10)) };
     for (distance, expected) in [(30, [10 * 12, 0]), (15, [2 * 24, 1]), (5, [0, 1 + 2])] {
         let windows = 8640 / distance;
-        let day = Burst { group: 0, width_ms: 10_000, from_ms: START_MS, windows, distance };
-        let next = later(10_000, START_MS + DAY_MS + 3 * HOUR_MS);
+        let day = Burst { group: 0, width: WIDTH, from: START, windows, distance };
+        let next = later(WIDTH, START + Millis::DAY + Millis::from_hours(3));
         let shard = Shard::after([Step::Add(day), next, Step::Compact]).await;
         let (_, counts) = checked_read(shard.view(), request).await;
         assert_eq!([counts.windows, counts.hour_sums], expected, "every {distance}th window");
@@ -305,13 +305,12 @@ async fn label_sets_get_finer_sums_the_more_windows_they_have() {
 #[tokio::test(start_paused = true)]
 async fn a_delete_makes_only_its_own_period_be_read_window_by_window() {
     let mut shard = compacted_day().await;
-    let request =
-        WindowRequest { cuts_ms: Some(&[]), ..everything_in(START_MS, START_MS + DAY_MS) };
+    let request = WindowRequest { cuts: Some(&[]), ..everything_in(START, START + Millis::DAY) };
     for (hour, expected) in [(27, [8640, 0]), (10, [8640 - 6, 8 * 360 - 6])] {
-        let from_ms = START_MS + hour * HOUR_MS;
-        shard.take(&Step::Delete(1, TimeRange { from_ms, to_ms: from_ms + MINUTE_MS })).await;
+        let from = START + hour * Millis::HOUR;
+        shard.take(&Step::Delete(1, TimeRange { from, to: from + Millis::MINUTE })).await;
         let (passed, counts) = checked_read(shard.view(), request).await;
-        assert_eq!(passed.deleted.concat().last().map(|range| range.from_ms), Some(from_ms));
+        assert_eq!(passed.deleted.concat().last().map(|range| range.from), Some(from));
         assert_eq!([spans(&passed), counts.windows], expected);
     }
 }
@@ -331,20 +330,19 @@ async fn deletes_and_retention_free_space_although_no_data_arrives() {
 #[tokio::test(start_paused = true)]
 async fn a_cut_before_each_hour_reads_the_windows_of_five_minutes() {
     let shard = compacted_day().await;
-    let hours = (1..=24).map(|hour| START_MS + hour * HOUR_MS);
-    let cuts_ms: Vec<_> = hours.flat_map(|time_ms| [time_ms - 15_000, time_ms]).collect();
-    let day = everything_in(START_MS, START_MS + DAY_MS);
-    let (_, counts) =
-        checked_read(shard.view(), WindowRequest { cuts_ms: Some(&cuts_ms), ..day }).await;
+    let hours = (1..=24).map(|hour| START + hour * Millis::HOUR);
+    let cuts: Vec<_> = hours.flat_map(|time| [time - Millis::from_secs(15), time]).collect();
+    let day = everything_in(START, START + Millis::DAY);
+    let (_, counts) = checked_read(shard.view(), WindowRequest { cuts: Some(&cuts), ..day }).await;
     assert_eq!([counts.windows, counts.five_minute_sums, counts.hour_sums], [24 * 30, 24 * 11, 0]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_range_after_the_last_checkpoint_reads_no_rows() {
     let mut shard = compacted_day().await;
-    let from_ms = START_MS + DAY_MS + 4 * HOUR_MS;
-    shard.take(&later(10_000, from_ms)).await;
-    let request = WindowRequest { counters: false, ..everything_in(from_ms, i64::MAX) };
+    let from = START + Millis::DAY + Millis::from_hours(4);
+    shard.take(&later(WIDTH, from)).await;
+    let request = WindowRequest { counters: false, ..everything_in(from, Timestamp::MAX) };
     let (passed, counts) = checked_read(shard.view(), request).await;
     assert_eq!([spans(&passed), counts.rows], [1, 0]);
     assert!(counts.head_bytes > 0);
@@ -352,7 +350,13 @@ async fn a_range_after_the_last_checkpoint_reads_no_rows() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_that_may_be_too_large_for_a_page_is_read_in_pieces() {
-    let daily = Burst { group: 0, width_ms: 1000, from_ms: 0, windows: 240, distance: 14_400 };
+    let daily = Burst {
+        group: 0,
+        width: Millis::SECOND,
+        from: Timestamp::EPOCH,
+        windows: 240,
+        distance: 14_400,
+    };
     let shard = Shard::after([Step::Add(daily), Step::Compact]).await;
     let pages = Arc::new(AtomicUsize::new(0));
     let counted = pages.clone();
@@ -361,7 +365,7 @@ async fn a_group_that_may_be_too_large_for_a_page_is_read_in_pieces() {
         counted.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }));
-    let request = everything_in(i64::MIN, i64::MAX);
+    let request = everything_in(Timestamp::MIN, Timestamp::MAX);
     let mut collector = Collector { request, passed: Passed::default() };
     let tenant = Tenant::default();
     view.read_windows(&tenant, &ids(), &request, &mut collector).await.expect("reads");
@@ -375,31 +379,27 @@ async fn a_group_that_may_be_too_large_for_a_page_is_read_in_pieces() {
 }
 
 /// A time in the two days with data, which is often round.
-fn time() -> impl Strategy<Value = i64> {
-    let unit_ms = select(vec![1, 10_000, MINUTE_MS, 5 * MINUTE_MS, HOUR_MS]);
-    (START_MS - HOUR_MS..START_MS + 2 * DAY_MS, unit_ms)
-        .prop_map(|(time_ms, unit_ms)| time_ms - time_ms % unit_ms)
+fn time() -> impl Strategy<Value = Timestamp> {
+    let unit = select(vec![Millis::ONE, WIDTH, Millis::MINUTE, Millis::from_mins(5), Millis::HOUR]);
+    let times_ms = (START - Millis::HOUR).as_ms()..(START + Millis::from_days(2)).as_ms();
+    (times_ms, unit).prop_map(|(time_ms, unit)| Timestamp::from_ms(time_ms).floor(unit))
 }
 
 fn range() -> impl Strategy<Value = TimeRange> {
-    (time(), time()).prop_map(|(a, b)| TimeRange { from_ms: a.min(b), to_ms: a.max(b) })
+    (time(), time()).prop_map(|(a, b)| TimeRange { from: a.min(b), to: a.max(b) })
 }
 
 /// Bursts come in any order of time, so many of them are late data.
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let widths_ms = select(vec![
-        vec![10_000],
-        vec![10_000, 60_000],
-        vec![10_000, 15_000],
-        vec![1000, 27_000, 600_000],
-    ]);
-    widths_ms.prop_flat_map(|widths_ms| {
+    let widths_seconds = select(vec![vec![10], vec![10, 60], vec![10, 15], vec![1, 27, 600]]);
+    widths_seconds.prop_flat_map(|seconds| {
+        let widths: Vec<_> = seconds.into_iter().map(Millis::from_secs).collect();
         let windows = prop_oneof![1..4i64, 100..3000i64];
         let distance = select(vec![1, 1, 1, 3, 40]);
-        let burst = (0..GROUPS, select(widths_ms.clone()), time(), windows, distance).prop_map(
-            |(group, width_ms, from_ms, windows, distance)| {
-                let windows = windows.min(DAY_MS / width_ms / distance);
-                Step::Add(Burst { group, width_ms, from_ms, windows, distance })
+        let burst = (0..GROUPS, select(widths.clone()), time(), windows, distance).prop_map(
+            |(group, width, from, windows, distance)| {
+                let windows = windows.min(Millis::DAY / width / distance);
+                Step::Add(Burst { group, width, from, windows, distance })
             },
         );
         let step = prop_oneof![
@@ -410,7 +410,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
             1 => [0..3i64, -1..2i64, -3..2i64].prop_map(Step::Retain),
         ];
         vec(step, 4..14).prop_map(move |mut steps| {
-            steps.extend(widths_ms.iter().map(|width_ms| later(*width_ms, START_MS + 4 * DAY_MS)));
+            steps.extend(widths.iter().map(|width| later(*width, START + Millis::from_days(4))));
             steps.push(Step::Compact);
             steps
         })
@@ -420,28 +420,29 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 #[derive(Clone, Debug)]
 struct Question {
     range: TimeRange,
-    cuts_ms: Vec<i64>,
-    values_after_ms: i64,
+    cuts: Vec<Timestamp>,
+    values_after: Timestamp,
     sums: bool,
     buckets: bool,
     counters: bool,
 }
 
 fn question() -> impl Strategy<Value = Question> {
-    let panel_cuts = (time(), select(vec![2, 5, 30, 60, 180]), select(vec![0, 15_000])).prop_map(
-        |(first_ms, step_minutes, extra_ms)| {
-            let steps = (0..40).map(|step| first_ms + step * step_minutes * MINUTE_MS);
-            steps.flat_map(|time_ms| [time_ms - extra_ms, time_ms]).collect::<Vec<_>>()
+    let extra = select(vec![Millis::ZERO, Millis::from_secs(15)]);
+    let panel_cuts = (time(), select(vec![2, 5, 30, 60, 180]), extra).prop_map(
+        |(first, step_minutes, extra)| {
+            let steps = (0..40).map(|step| first + Millis::from_mins(step * step_minutes));
+            steps.flat_map(|time| [time - extra, time]).collect::<Vec<_>>()
         },
     );
     let cuts = prop_oneof![vec(time(), 0..8), panel_cuts];
     let range = prop_oneof![3 => range(), 1 => Just(TimeRange::ALL)];
     (range, cuts, proptest::option::of(time()), any::<[bool; 3]>()).prop_map(
-        |(range, mut cuts_ms, values_after_ms, [sums, buckets, counters])| {
-            cuts_ms.extend(values_after_ms);
-            cuts_ms.sort_unstable();
-            let values_after_ms = values_after_ms.unwrap_or(i64::MIN);
-            Question { range, cuts_ms, values_after_ms, sums, buckets, counters }
+        |(range, mut cuts, values_after, [sums, buckets, counters])| {
+            cuts.extend(values_after);
+            cuts.sort_unstable();
+            let values_after = values_after.unwrap_or(Timestamp::MIN);
+            Question { range, cuts, values_after, sums, buckets, counters }
         },
     )
 }
@@ -451,10 +452,9 @@ async fn ask_after_each_step(steps: &[Step], questions: &[Question]) {
     for step in steps {
         shard.take(step).await;
         for question in questions {
-            let Question { range, values_after_ms, sums, buckets, counters, .. } = *question;
-            let cuts_ms = Some(&question.cuts_ms[..]);
-            let request =
-                WindowRequest { range, sums, buckets, values_after_ms, counters, cuts_ms };
+            let Question { range, values_after, sums, buckets, counters, .. } = *question;
+            let cuts = Some(&question.cuts[..]);
+            let request = WindowRequest { range, sums, buckets, values_after, counters, cuts };
             checked_read(shard.view(), request).await;
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::{DEFAULT_DIMENSIONS, Duration, Layout, MAX_DIMENSIONS};
-use tributary_query::source::MAX_HOLD_MS;
+use tributary_query::source::MAX_HOLD;
 
 use crate::Size;
 use crate::checks::Checks;
@@ -115,7 +115,7 @@ impl Edge {
     pub(crate) fn check(&self, checks: &mut Checks) {
         // How long queries wait for complete data. A window and its grace period together must not
         // be longer.
-        let most = Duration::ms(MAX_HOLD_MS.unsigned_abs());
+        let most = Duration::ms(MAX_HOLD.as_ms().unsigned_abs());
         let window = Duration::ms(self.window.as_ms());
         let in_range = (Duration::seconds(1)..=most).contains(&window);
         if window != self.window || !in_range || !DAY.as_ms().is_multiple_of(window.as_ms()) {

@@ -94,7 +94,7 @@ impl Oidc {
             checks.section(&format!("groups.{name}"), |checks| group.check(checks));
         }
         checks.within("max_age", self.max_age, Duration::seconds(5)..=Duration::days(1));
-        let longest = Duration::ms(SignOuts::KEPT_MS as u64);
+        let longest = Duration::ms(SignOuts::KEPT.as_ms() as u64);
         checks.within("session_lifetime", self.session_lifetime, Duration::minutes(1)..=longest);
     }
 }

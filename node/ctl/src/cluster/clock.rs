@@ -5,6 +5,7 @@ use clap::Subcommand;
 use serde_json::json;
 use tributary_admin_proto::ConfirmClockRequest;
 use tributary_model::rfc3339;
+use tributary_time::Timestamp;
 
 use crate::client::{AdminArgs, Output, print_json};
 
@@ -17,10 +18,10 @@ pub enum ClockCommand {
 
 pub(crate) async fn run(ClockCommand::Confirm(admin): ClockCommand) -> Result<()> {
     let confirmed = admin.call(async |core| core.confirm_clock(ConfirmClockRequest {}).await);
-    let now_ms = confirmed.await?.now_ms;
+    let now = Timestamp::from_ms(confirmed.await?.now_ms);
     match admin.output {
-        Output::Json => print_json(&json!({ "confirmed_ms": now_ms })),
-        Output::Table => println!("Data now expires as of {}.", rfc3339::format(now_ms)),
+        Output::Json => print_json(&json!({ "confirmed_ms": now })),
+        Output::Table => println!("Data now expires as of {}.", rfc3339::format(now)),
     }
     Ok(())
 }

@@ -84,7 +84,7 @@ impl TokenArgs {
             location,
             hosts,
             uses_left: uses,
-            expires_ms: after(ttl),
+            expires_ms: after(ttl).as_ms(),
             id: String::new(),
             scope: scope.to_field(),
         };

@@ -14,20 +14,21 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use tokio::time::Instant;
 use tributary_model::{METRIC_NAME, rfc3339};
-use tributary_runtime::{Clock, DAY_MS, SystemClock};
+use tributary_runtime::{Clock, SystemClock};
+use tributary_time::Millis;
 
 use self::progress::Progress;
 use self::source::{Slice, Source};
 use self::target::Target;
 use crate::http_api::CoreArgs;
-use crate::rules::time_ms;
+use crate::rules::parse_time;
 use crate::table::time;
 
 /// The period that a metric's first slice covers. Slices grow up to a day while they have few
 /// samples.
-const FIRST_SLICE_MS: i64 = 2 * 3_600_000;
+const FIRST_SLICE: Millis = Millis::from_hours(2);
 /// The shortest period to which a slice is reduced when the source refuses it.
-const MIN_SLICE_MS: i64 = 10_000;
+const MIN_SLICE: Millis = Millis::from_secs(10);
 const SMALL_SLICE_SAMPLES: usize = 250_000;
 const PRINT_EVERY: Duration = Duration::from_secs(2);
 
@@ -73,22 +74,22 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
     let mut progress = open_progress(&args)?;
     let mut source = Source::new(&args)?;
     let target = Target::new(&args)?;
-    let mut metrics = source.metric_names(progress.from_ms, progress.to_ms).await?;
+    let mut metrics = source.metric_names(progress.from, progress.to).await?;
     let metric_count = metrics.len();
     metrics.retain(|metric| *metric >= progress.metric);
     let began = Instant::now();
     let mut printed = Instant::now();
     for (index, metric) in metrics.iter().enumerate() {
         progress.begin(metric);
-        let mut slice_ms = FIRST_SLICE_MS;
-        while progress.done_ms < progress.to_ms {
-            let until_ms = progress.to_ms.min(progress.done_ms + slice_ms);
-            let mut series = match source.read(metric, progress.done_ms, until_ms).await? {
+        let mut slice_length = FIRST_SLICE;
+        while progress.done_to < progress.to {
+            let until = progress.to.min(progress.done_to + slice_length);
+            let mut series = match source.read(metric, progress.done_to, until).await? {
                 Slice::Series(series) => series,
                 Slice::Refused(reason) => {
-                    slice_ms = (until_ms - progress.done_ms) / 4;
+                    slice_length = (until - progress.done_to) / 4;
                     ensure!(
-                        slice_ms >= MIN_SLICE_MS,
+                        slice_length >= MIN_SLICE,
                         "cannot read even a short time of {metric}, so narrow --match: {reason}"
                     );
                     continue;
@@ -103,9 +104,9 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
             let rejected = target.write(series).await.with_context(|| {
                 format!("cannot store {metric}; the same command goes on from there")
             })?;
-            progress.finish_slice(until_ms, samples as u64 - rejected, rejected)?;
+            progress.finish_slice(until, samples as u64 - rejected, rejected)?;
             if samples < SMALL_SLICE_SAMPLES {
-                slice_ms = DAY_MS.min(4 * slice_ms);
+                slice_length = Millis::DAY.min(4 * slice_length);
             }
             if printed.elapsed() >= PRINT_EVERY {
                 let done = index as f64 + progress.share_of_metric();
@@ -120,7 +121,7 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
             }
         }
     }
-    let [from, to] = [progress.from_ms, progress.to_ms].map(rfc3339::format);
+    let [from, to] = [progress.from, progress.to].map(rfc3339::format);
     println!(
         "Imported {} samples of {metric_count} metrics, from {from} to {to}.",
         progress.samples
@@ -140,9 +141,9 @@ fn open_progress(args: &ImportArgs) -> Result<Progress> {
         eprintln!("Going on with {}, as {} says.", progress.metric, progress_file.display());
         return Ok(progress);
     }
-    let parse = |flag, text: &str| time_ms(text).map_err(anyhow::Error::msg).context(flag);
-    let from_ms = parse("--from", from)?;
-    let to_ms = to.as_deref().map_or(Ok(SystemClock.now_ms()), |to| parse("--to", to))?;
-    ensure!(from_ms < to_ms, "--from has to be before --to");
-    Ok(Progress::new(progress_file, command, from_ms, to_ms))
+    let parse = |flag, text: &str| parse_time(text).map_err(anyhow::Error::msg).context(flag);
+    let from = parse("--from", from)?;
+    let to = to.as_deref().map_or(Ok(SystemClock.now()), |to| parse("--to", to))?;
+    ensure!(from < to, "--from has to be before --to");
+    Ok(Progress::new(progress_file, command, from, to))
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
+use tributary_time::{Millis, Timestamp};
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Progress {
@@ -14,19 +15,22 @@ pub(super) struct Progress {
     command: String,
     /// The start of the range, which includes both ends. A duration in the arguments is relative to
     /// the time when the import was first started.
-    pub(super) from_ms: i64,
-    pub(super) to_ms: i64,
-    /// The metric that is being imported. It is done up to `done_ms`, and the metrics before it in
+    #[serde(rename = "from_ms")]
+    pub(super) from: Timestamp,
+    #[serde(rename = "to_ms")]
+    pub(super) to: Timestamp,
+    /// The metric that is being imported. It is done up to `done_to`, and the metrics before it in
     /// alphabetical order are done.
     pub(super) metric: String,
-    pub(super) done_ms: i64,
+    #[serde(rename = "done_ms")]
+    pub(super) done_to: Timestamp,
     pub(super) samples: u64,
     pub(super) rejected: u64,
 }
 
 impl Progress {
-    pub(super) fn new(file: &Path, command: String, from_ms: i64, to_ms: i64) -> Self {
-        Progress { file: file.into(), command, from_ms, to_ms, ..Progress::default() }
+    pub(super) fn new(file: &Path, command: String, from: Timestamp, to: Timestamp) -> Self {
+        Progress { file: file.into(), command, from, to, ..Progress::default() }
     }
 
     pub(super) fn load(file: &Path, command: &str) -> Result<Option<Self>> {
@@ -48,17 +52,17 @@ impl Progress {
     pub(super) fn begin(&mut self, metric: &str) {
         if self.metric != metric {
             self.metric = metric.into();
-            self.done_ms = self.from_ms - 1;
+            self.done_to = self.from - Millis::ONE;
         }
     }
 
     pub(super) fn finish_slice(
         &mut self,
-        until_ms: i64,
+        until: Timestamp,
         samples: u64,
         rejected: u64,
     ) -> Result<()> {
-        self.done_ms = until_ms;
+        self.done_to = until;
         self.samples += samples;
         self.rejected += rejected;
         let new = self.file.with_added_extension("new");
@@ -70,7 +74,8 @@ impl Progress {
     }
 
     pub(super) fn share_of_metric(&self) -> f64 {
-        (self.done_ms - self.from_ms + 1) as f64 / (self.to_ms - self.from_ms + 1) as f64
+        let length_to = |end: Timestamp| (end - self.from + Millis::ONE).as_ms() as f64;
+        length_to(self.done_to) / length_to(self.to)
     }
 
     pub(super) fn delete(self) -> Result<()> {

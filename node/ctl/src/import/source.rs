@@ -11,6 +11,7 @@ use tributary_model::{Labels, METRIC_NAME, keep_first_values, rfc3339};
 use tributary_prometheus::{SeriesPoints, remote_read};
 use tributary_query::written_matchers;
 use tributary_store::MatchOp;
+use tributary_time::{Millis, Timestamp};
 
 use super::ImportArgs;
 use crate::http_api::{MAX_RESPONSE_BYTES, Server};
@@ -85,8 +86,9 @@ impl Source {
     }
 
     /// The names of the selected metrics, sorted.
-    pub(super) async fn metric_names(&self, from_ms: i64, to_ms: i64) -> Result<Vec<String>> {
-        let range = [("start", rfc3339::format(from_ms)), ("end", rfc3339::format(to_ms + 1000))];
+    pub(super) async fn metric_names(&self, from: Timestamp, to: Timestamp) -> Result<Vec<String>> {
+        let range =
+            [("start", rfc3339::format(from)), ("end", rfc3339::format(to + Millis::SECOND))];
         let parameters: Vec<_> = range
             .into_iter()
             .chain(self.selector.clone().map(|selector| ("match[]", selector)))
@@ -98,12 +100,12 @@ impl Source {
         Ok(names)
     }
 
-    /// The samples of a metric with `after_ms < time <= until_ms`.
+    /// The samples of a metric with `after < time <= until`.
     pub(super) async fn read(
         &mut self,
         metric: &str,
-        after_ms: i64,
-        until_ms: i64,
+        after: Timestamp,
+        until: Timestamp,
     ) -> Result<Slice> {
         let mut matchers = self.matchers.clone();
         matchers.insert(
@@ -112,7 +114,7 @@ impl Source {
         );
         if self.has_remote_read.is_none() {
             let is_supported = matches!(
-                self.read_remotely(&matchers, after_ms, after_ms + 1).await?,
+                self.read_remotely(&matchers, after, after + Millis::ONE).await?,
                 Slice::Series(_)
             );
             eprintln!(
@@ -126,12 +128,12 @@ impl Source {
             self.has_remote_read = Some(is_supported);
         }
         let mut slice = match self.has_remote_read {
-            Some(true) => self.read_remotely(&matchers, after_ms, until_ms).await?,
-            _ => self.query(&matchers, after_ms, until_ms).await?,
+            Some(true) => self.read_remotely(&matchers, after, until).await?,
+            _ => self.query(&matchers, after, until).await?,
         };
         if let Slice::Series(series) = &mut slice {
             for (_, points) in series {
-                points.retain(|(time_ms, _)| (after_ms + 1..=until_ms).contains(time_ms));
+                points.retain(|(time, _)| (after + Millis::ONE..=until).contains(time));
             }
         }
         Ok(slice)
@@ -140,10 +142,10 @@ impl Source {
     async fn read_remotely(
         &self,
         matchers: &[remote_read::Matcher],
-        after_ms: i64,
-        until_ms: i64,
+        after: Timestamp,
+        until: Timestamp,
     ) -> Result<Slice> {
-        let body = Bytes::from(remote_read::encode_request(matchers.to_vec(), after_ms, until_ms));
+        let body = Bytes::from(remote_read::encode_request(matchers.to_vec(), after, until));
         let request = || Request {
             path: "/read",
             headers: &remote_read::HEADERS,
@@ -159,8 +161,8 @@ impl Source {
     async fn query(
         &self,
         matchers: &[remote_read::Matcher],
-        after_ms: i64,
-        until_ms: i64,
+        after: Timestamp,
+        until: Timestamp,
     ) -> Result<Slice> {
         let matchers = matchers.iter().map(|remote_read::Matcher { operator, name, value }| {
             let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
@@ -173,8 +175,8 @@ impl Source {
             )
         });
         // Servers differ in whether a range includes its ends, so it is a little wider.
-        let end = until_ms / 1000 + 1;
-        let length = (until_ms - after_ms) / 1000 + 3;
+        let end = until.as_secs() + 1;
+        let length = (until - after).as_secs() + 3;
         let parameters = [
             ("query", format!("{{{}}}[{length}s]", matchers.collect::<Vec<_>>().join(","))),
             ("time", end.to_string()),
@@ -186,7 +188,8 @@ impl Source {
                 "{metric} has native histograms, which only remote read returns exactly: leave it out with --match, and delete the progress file"
             );
             let point = |(seconds, value): (f64, String)| {
-                Ok(((seconds * 1000.0).round() as i64, value.parse::<f64>()?.into()))
+                let time = Timestamp::from_ms((seconds * 1000.0).round() as i64);
+                Ok((time, value.parse::<f64>()?.into()))
             };
             let mut points = values.into_iter().map(point).collect::<Result<_>>()?;
             keep_first_values(&mut points);

@@ -11,7 +11,8 @@ use serde_json::json;
 use tributary_admin_proto::{ApplyTenantRequest, GetTenantRequest};
 use tributary_config::TenantFile;
 use tributary_model::{Date, ModelPrice, PriceList};
-use tributary_runtime::{Clock, DAY_MS, SystemClock};
+use tributary_runtime::{Clock, SystemClock};
+use tributary_time::Millis;
 
 use self::litellm::ListedModel;
 use crate::client::{Output, print_json};
@@ -70,7 +71,7 @@ async fn import(args: ImportArgs) -> Result<()> {
     let listed = read(&args.file).map_err(Into::into).and_then(|text| litellm::parse(&text));
     let listed = listed.with_context(|| format!("cannot read {}", args.file.display()))?;
     let mut chosen = choose(listed, &args.providers, &args.models)?;
-    let today = Date(SystemClock.now_ms() / DAY_MS * DAY_MS);
+    let today = Date(SystemClock.now().floor(Millis::DAY));
     let mut file = tenant_file(&args.tenant_args).await?;
     if args.only_new {
         let known: BTreeSet<_> = file.prices_mut().iter().map(|price| &*price.model).collect();

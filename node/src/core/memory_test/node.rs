@@ -134,8 +134,8 @@ impl Node {
 
     /// Waits until the shards have all that the edge has accepted.
     pub(super) async fn await_delivery(&self) {
-        let now_ms = Some(SystemClock.now_ms());
-        let is_complete = |view: &View| view.completeness().complete_to_ms >= now_ms;
+        let now = Some(SystemClock.now());
+        let is_complete = |view: &View| view.completeness().complete_to >= now;
         until("the edge's watermark", || self.core.cluster.store().views().iter().all(is_complete))
             .await;
     }

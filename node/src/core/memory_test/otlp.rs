@@ -105,7 +105,7 @@ pub(super) fn shapes(signal: Signal) -> Vec<(&'static str, Shape)> {
 
 /// A time whose window has ended.
 pub(super) fn recently_ns() -> u64 {
-    SystemClock.now_ns() - 3 * SECOND_NS
+    SystemClock.now_ns().as_ns() - 3 * SECOND_NS
 }
 
 pub(super) fn span(name: &str, end_ns: u64, duration_ns: u64) -> Message {

@@ -10,10 +10,11 @@ use tracing::debug;
 use tributary_core::CoreHandle;
 use tributary_model::{Feed, FeedKind, Tenant};
 use tributary_proto::Timeline;
-use tributary_query::source::MAX_HOLD_MS;
+use tributary_query::source::MAX_HOLD;
 use tributary_query::{Engine, Params, Value};
+use tributary_time::{Millis, Timestamp};
 
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::invariants::{Violation, violated};
 use crate::oracle::{Marker, Oracle};
 use crate::random::one_of;
@@ -21,39 +22,39 @@ use crate::random::one_of;
 /// The default tenant's rule file, which records the total number of request markers.
 pub(crate) const MARKER_RULES: &str = "groups: [{ name: markers, interval: 10s, rules: [
   { record: markers, expr: 'sum(llm_traces_span_metrics_calls_total{service_name=~\"request-.*\"}) or vector(0)' }] }]";
-/// A replica that counts as caught up may lack the entries of this many milliseconds.
-const REPLICA_LAG_MS: i64 = 3_000;
+/// A replica that counts as caught up may lack the entries of this much time.
+const REPLICA_LAG: Millis = Millis::from_secs(3);
 /// The query for the recorded totals of markers. A rule waits a minute for shards, so only younger
 /// results are checked.
 const RECORDED: &str = "markers[50s]";
 
 /// What a core has answered at one time.
 pub(crate) struct Answers {
-    time_ms: i64,
+    time: Timestamp,
     /// The timeline of each shard.
     timelines: Vec<Timeline>,
     /// The calls by service, unless the query has failed or warned.
     calls: Option<BTreeMap<String, f64>>,
-    recorded: Vec<(i64, f64)>,
+    recorded: Vec<(Timestamp, f64)>,
 }
 
 impl Answers {
     pub(crate) async fn from_core(core: CoreHandle) -> Self {
-        let time_ms = now_ms();
+        let time = now();
         // Aggregates answer the first of these, and label sets the second.
         let by = one_of(["service_name", "service_name, span_name"]);
         let query = format!("sum by ({by}) (llm_traces_span_metrics_calls_total)");
         let mut answers =
-            Answers { time_ms, timelines: Vec::new(), calls: None, recorded: Vec::new() };
-        if let Some(Value::Vector(samples)) = ask(&core, &query, time_ms).await {
+            Answers { time, timelines: Vec::new(), calls: None, recorded: Vec::new() };
+        if let Some(Value::Vector(samples)) = ask(&core, &query, time).await {
             let calls = samples.iter().map(|sample| {
                 (sample.labels.get("service_name").unwrap_or_default().to_owned(), sample.value)
             });
             answers.calls = Some(calls.collect());
         }
-        if let Some(Value::Matrix(matrix)) = ask(&core, RECORDED, now_ms()).await {
+        if let Some(Value::Matrix(matrix)) = ask(&core, RECORDED, now()).await {
             answers.recorded = matrix.into_iter().flat_map(|series| series.points).collect();
-            answers.recorded.retain(|(time_ms, _)| time_ms + MAX_HOLD_MS > now_ms());
+            answers.recorded.retain(|(time, _)| *time + MAX_HOLD > now());
         }
         let membership = core.cluster.membership();
         answers.timelines.extend((0..membership.shards).map(|shard| membership.timeline_of(shard)));
@@ -65,9 +66,9 @@ impl Answers {
 #[derive(Default)]
 pub(crate) struct Excuses {
     /// By region, the last time at which its edge's feed had no markers.
-    unreported_ms: BTreeMap<String, i64>,
+    unreported: BTreeMap<String, Timestamp>,
     /// By region, the last time at which an outage of its edge had still to be healed.
-    unhealed_ms: BTreeMap<String, i64>,
+    unhealed: BTreeMap<String, Timestamp>,
 }
 
 impl Excuses {
@@ -82,10 +83,10 @@ impl Excuses {
                 services.is_none_or(|names| names.iter().any(|name| name.starts_with("request-")))
             });
             if !has_markers {
-                self.unreported_ms.insert(member.region.clone(), now_ms());
+                self.unreported.insert(member.region.clone(), now());
             }
             if core.rules.is_unhealed(edge, &BTreeSet::from([tenant.clone()])) {
-                self.unhealed_ms.insert(member.region.clone(), now_ms());
+                self.unhealed.insert(member.region.clone(), now());
             }
         }
     }
@@ -101,22 +102,23 @@ pub(crate) fn answers_are_complete(
 ) -> Result<(), Violation> {
     let markers: Vec<_> =
         oracle.markers().filter(|marker| marker.series.tenant == "default").collect();
-    let is_excused = |last_ms: &BTreeMap<String, i64>, marker: &Marker<'_>, read_ms: i64| {
-        last_ms.get(&marker.series.region).is_some_and(|last| *last >= read_ms - REPLICA_LAG_MS)
-    };
-    let is_due = |marker: &Marker<'_>, read_ms: i64, complete_to_ms: i64| {
-        marker.window_ms <= complete_to_ms
-            && !is_excused(&excuses.unreported_ms, marker, read_ms)
+    let is_excused =
+        |last_times: &BTreeMap<String, Timestamp>, marker: &Marker<'_>, read_at: Timestamp| {
+            last_times.get(&marker.series.region).is_some_and(|last| *last >= read_at - REPLICA_LAG)
+        };
+    let is_due = |marker: &Marker<'_>, read_at: Timestamp, complete_to: Timestamp| {
+        marker.window_end <= complete_to
+            && !is_excused(&excuses.unreported, marker, read_at)
             && is_safe(&marker.series.region)
-            && marker.is_awaited(&answers.timelines, read_ms - REPLICA_LAG_MS)
+            && marker.is_awaited(&answers.timelines, read_at - REPLICA_LAG)
     };
-    for &(time_ms, value) in &answers.recorded {
-        let due = markers.iter().filter(|marker| is_due(marker, time_ms, time_ms));
-        let least = due.filter(|marker| !is_excused(&excuses.unhealed_ms, marker, time_ms)).count();
-        let sent = markers.iter().filter(|marker| marker.window_ms <= time_ms);
+    for &(time, value) in &answers.recorded {
+        let due = markers.iter().filter(|marker| is_due(marker, time, time));
+        let least = due.filter(|marker| !is_excused(&excuses.unhealed, marker, time)).count();
+        let sent = markers.iter().filter(|marker| marker.window_end <= time);
         let most: u64 = sent.map(|marker| marker.most).sum();
         if !(least as f64..=most as f64).contains(&value) {
-            let seen = format!("{value} requests are recorded at {time_ms}, not {least} to {most}");
+            let seen = format!("{value} requests are recorded at {time:?}, not {least} to {most}");
             return violated("rules see complete data", seen);
         }
         if least > 0 {
@@ -126,30 +128,30 @@ pub(crate) fn answers_are_complete(
     let Some(calls) = &answers.calls else { return Ok(()) };
     let count =
         |marker: &Marker<'_>| calls.get(&marker.series.service).map_or(0, |sum| *sum as u64);
-    let shown = markers.iter().filter(|marker| count(marker) > 0).map(|marker| marker.window_ms);
-    let complete_to_ms = shown.fold(answers.time_ms - MAX_HOLD_MS, i64::max);
+    let shown = markers.iter().filter(|marker| count(marker) > 0).map(|marker| marker.window_end);
+    let complete_to = shown.fold(answers.time - MAX_HOLD, Timestamp::max);
     for marker in &markers {
-        let least = is_due(marker, answers.time_ms, complete_to_ms).into();
+        let least = is_due(marker, answers.time, complete_to).into();
         if !(least..=marker.most).contains(&count(marker)) {
             let seen = format!(
-                "at {}, the answer reaches to {complete_to_ms}, and has {} of the window {} {} times",
-                answers.time_ms,
+                "at {:?}, the answer reaches to {complete_to:?}, and has {} of the window {:?} {} times",
+                answers.time,
                 marker.series,
-                marker.window_ms,
+                marker.window_end,
                 count(marker)
             );
             return violated("queries see complete data", seen);
         }
     }
-    if markers.iter().any(|marker| is_due(marker, answers.time_ms, complete_to_ms)) {
+    if markers.iter().any(|marker| is_due(marker, answers.time, complete_to)) {
         debug!("the result of a query was checked");
     }
     Ok(())
 }
 
-async fn ask(core: &CoreHandle, query: &str, time_ms: i64) -> Option<Value> {
+async fn ask(core: &CoreHandle, query: &str, time: Timestamp) -> Option<Value> {
     let engine = Engine::default();
     let tenant = Tenant::default();
-    let answer = engine.instant(&core.series, &tenant, query, time_ms, &Params::default()).await;
+    let answer = engine.instant(&core.series, &tenant, query, time, &Params::default()).await;
     answer.ok().filter(|answer| answer.warnings.is_empty()).map(|answer| answer.value)
 }

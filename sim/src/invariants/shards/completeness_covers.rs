@@ -6,15 +6,16 @@
 //! second belong to a producer that the shard has never heard of, and so cannot wait for.
 
 use tributary_proto::ShardId;
+use tributary_time::Timestamp;
 
 use crate::invariants::{Violation, violated};
 use crate::oracle::Tally;
 
-/// Checks that a shard's content `held` includes `covered`: the spans up to `complete_to_ms` that
+/// Checks that a shard's content `held` includes `covered`: the spans up to `complete_to` that
 /// the oracle knew to be due when that content was read.
 pub(crate) fn completeness_covers(
     shard: ShardId,
-    complete_to_ms: i64,
+    complete_to: Timestamp,
     held: &Tally,
     covered: &Tally,
 ) -> Result<(), Violation> {
@@ -22,7 +23,7 @@ pub(crate) fn completeness_covers(
         None => Ok(()),
         Some(what) => violated(
             "completeness covers what was acked",
-            format!("shard {shard} is complete to {complete_to_ms} without {what}"),
+            format!("shard {shard} is complete to {complete_to:?} without {what}"),
         ),
     }
 }

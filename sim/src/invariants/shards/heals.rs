@@ -7,8 +7,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tributary_core::CoreHandle;
 use tributary_proto::ProducerId;
+use tributary_time::{Millis, Timestamp};
 
-use crate::clock::now_ms;
+use crate::clock::now;
 use crate::invariants::{Observed, Violation, violated};
 
 /// How long healing may take after the last batch: twice the sum of the network's longest delay and
@@ -19,12 +20,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The state that the cluster has to reach.
 pub(crate) struct Healed {
     /// The time up to which every shard must be complete.
-    pub(crate) complete_to_ms: i64,
+    pub(crate) complete_to: Timestamp,
     /// The only producers that may still be open.
     pub(crate) live: BTreeSet<ProducerId>,
     /// When all accepted spans are flushed, in the world's time. A clock that was ahead does not
     /// delay it.
-    pub(crate) flushed_at_ms: i64,
+    pub(crate) flushed_at: Timestamp,
 }
 
 pub(crate) async fn heals(
@@ -36,8 +37,8 @@ pub(crate) async fn heals(
     loop {
         let Some(missing) = missing(core, healed) else { return Ok(began.elapsed()) };
         // A shard takes one batch of an edge at a time, so a distant edge's backlog takes minutes.
-        let since_ms = healed.flushed_at_ms.max(observed.last_progress_ms());
-        if began.elapsed() > BOUND && now_ms() > since_ms + BOUND.as_millis() as i64 {
+        let since = healed.flushed_at.max(observed.last_progress());
+        if began.elapsed() > BOUND && now() > since + Millis::from_duration(BOUND) {
             return violated("all heals", format!("after {:?} {missing}", began.elapsed()));
         }
         sleep(POLL_INTERVAL).await;
@@ -45,7 +46,7 @@ pub(crate) async fn heals(
 }
 
 fn missing(core: &CoreHandle, healed: &Healed) -> Option<String> {
-    if now_ms() < healed.flushed_at_ms {
+    if now() < healed.flushed_at {
         return Some("an edge may have windows to flush".into());
     }
     let membership = core.cluster.membership();
@@ -65,10 +66,10 @@ fn missing(core: &CoreHandle, healed: &Healed) -> Option<String> {
                 healed.live
             ));
         }
-        let wanted = healed.complete_to_ms;
+        let wanted = healed.complete_to;
         if completeness.for_awaited_edges(is_awaited).is_none_or(|complete| complete < wanted) {
             return Some(format!(
-                "shard {shard} is complete to {:?}, not {wanted}",
+                "shard {shard} is complete to {:?}, not {wanted:?}",
                 completeness.for_awaited_edges(is_awaited)
             ));
         }

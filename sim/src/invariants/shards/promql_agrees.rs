@@ -8,6 +8,7 @@ use tributary_oracle::Series;
 use tributary_query::source::SeriesSource;
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
+use tributary_time::Timestamp;
 
 use crate::invariants::{Violation, violated};
 use crate::oracle::{INSTANCE_PREFIX, MODEL_NAME, TOKENS_NAME, Tally, call_name};
@@ -16,12 +17,12 @@ const NAME: &str = "PromQL agrees with the clients";
 const LABELS: &str = "service_name, span_name, instance, peer, span_kind, status_code, region";
 const COUNTS: [&str; 3] = ["calls_total", "latency_count", "latency_bucket{le=\"+Inf\"}"];
 
-/// Checks that the counters which PromQL returns at `time_ms` equal `exact`. All windows of `exact`
+/// Checks that the counters which PromQL returns at `time` equal `exact`. All windows of `exact`
 /// must be over and complete by then.
 pub(crate) async fn promql_agrees(
     source: SpanSeries,
     exact: &Tally,
-    time_ms: i64,
+    time: Timestamp,
 ) -> Result<(), Violation> {
     let mut sent = BTreeMap::<Series, f64>::new();
     for (series, _, delta) in exact.deltas() {
@@ -53,7 +54,7 @@ pub(crate) async fn promql_agrees(
             let query = format!(
                 "{query} or label_replace({model_query}, 'span_name', '{MODEL_NAME}', '', '')"
             );
-            let answered = answer(&source, tenant, &query, time_ms).await?;
+            let answered = answer(&source, tenant, &query, time).await?;
             if let Some(what) = difference(&sent, &answered) {
                 return violated(NAME, format!("tenant {tenant}, {query}: {what}"));
             }
@@ -66,11 +67,11 @@ async fn answer(
     source: &dyn SeriesSource,
     tenant: &str,
     query: &str,
-    time_ms: i64,
+    time: Timestamp,
 ) -> Result<BTreeMap<Series, f64>, Violation> {
     let tenant_id = Tenant::new(tenant).expect("valid");
     let engine = Engine::default();
-    let answered = engine.instant(source, &tenant_id, query, time_ms, &Params::default()).await;
+    let answered = engine.instant(source, &tenant_id, query, time, &Params::default()).await;
     let answered = match answered {
         Ok(answered) if answered.warnings.is_empty() => answered,
         Ok(answered) => return violated(NAME, format!("{query} warns {:?}", answered.warnings)),

@@ -10,6 +10,7 @@ use tributary_oracle::{BOUNDS_MS, Counter, Covered, Delta, Series, Timeline, WIN
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Steps, Value};
 use tributary_store::TimeRange;
+use tributary_time::{Millis, Timestamp};
 
 use crate::invariants::{Violation, violated};
 use crate::oracle::{CALL_PREFIX, INSTANCE_PREFIX, MODEL_NAME, TOKENS_NAME, Tally};
@@ -44,7 +45,7 @@ enum Measure {
 }
 
 /// Values by the values of [`LABELS`] and by step.
-type Points<T> = BTreeMap<([String; 4], i64), T>;
+type Points<T> = BTreeMap<([String; 4], Timestamp), T>;
 
 /// Queries each measure once, with random steps and ranges, and checks the results against
 /// `expected`.
@@ -56,10 +57,10 @@ pub(crate) async fn rates_are_exact(
     for measure in [Measure::Calls, Measure::Durations, Measure::Fraction, Measure::Quantile] {
         let is_dependency = one_of([false, false, true]);
         let range_s = one_of([5_i64, 10, 75, 300, 3600, 7200]);
-        let step = one_of([10_000_i64, 37_000, 300_000]);
-        let end = expected.timeline.complete_to_ms - between(0..10_000) as i64;
+        let step = Millis::from_secs(one_of([10, 37, 300]));
+        let end = Timestamp::from_ms(expected.timeline.complete_to_ms - between(0..10_000) as i64);
         let steps = Steps { start: end - (STEPS - 1) * step, end, step };
-        let covered = expected.covered(tenant, is_dependency, steps, range_s * 1000);
+        let covered = expected.covered(tenant, is_dependency, steps, Millis::from_secs(range_s));
         let mut answers = Vec::new();
         for matchers in ["", LABEL_SETS_ONLY] {
             let matchers = format!("{{{}{matchers}}}", expected.regions);
@@ -80,8 +81,8 @@ pub(crate) async fn rates_are_exact(
 
 impl ExpectedRates {
     /// Builds the expected counters from `exact`, all of whose windows must be over and complete at
-    /// `complete_to_ms`.
-    pub(crate) fn new(exact: &Tally, regions: &[&str], complete_to_ms: i64) -> Self {
+    /// `complete_to`.
+    pub(crate) fn new(exact: &Tally, regions: &[&str], complete_to: Timestamp) -> Self {
         let mut counters = BTreeMap::<Arc<Series>, Counter<Delta>>::new();
         for (series, end, delta) in exact.deltas() {
             let name = series.span_name.as_str();
@@ -91,13 +92,13 @@ impl ExpectedRates {
             }
         }
         let regions = format!("region=~{:?}", regions.join("|"));
-        ExpectedRates { regions, timeline: Timeline::complete_to(complete_to_ms), counters }
+        ExpectedRates { regions, timeline: Timeline::complete_to(complete_to.as_ms()), counters }
     }
 
     pub(crate) fn delete(&mut self, matches: impl Fn(&Series) -> bool, range: TimeRange) {
         for (series, counter) in &mut self.counters {
             if matches(series) {
-                counter.delete(&self.timeline, range.from_ms, range.to_ms);
+                counter.delete(&self.timeline, range.from.as_ms(), range.to.as_ms());
             }
         }
     }
@@ -109,7 +110,7 @@ impl ExpectedRates {
         tenant: &str,
         is_dependency: bool,
         steps: Steps,
-        range_ms: i64,
+        range: Millis,
     ) -> Points<Vec<Covered<'_, Delta>>> {
         let mut points: Points<Vec<Covered<'_, Delta>>> = BTreeMap::new();
         for (series, counter) in &self.counters {
@@ -119,9 +120,9 @@ impl ExpectedRates {
             }
             let labels =
                 [&series.service, &series.kind, &series.status, &series.region].map(String::clone);
-            for time_ms in (0..STEPS).map(|step| steps.start + step * steps.step) {
-                if let Some(covered) = counter.range(&self.timeline, time_ms, range_ms) {
-                    points.entry((labels.clone(), time_ms)).or_default().push(covered);
+            for time in (0..STEPS).map(|step| steps.start + step * steps.step) {
+                if let Some(covered) = counter.range(&self.timeline, time.as_ms(), range.as_ms()) {
+                    points.entry((labels.clone(), time)).or_default().push(covered);
                 }
             }
         }
@@ -190,8 +191,8 @@ async fn answer(
     let mut points = BTreeMap::new();
     for series in matrix {
         let labels = LABELS.map(|name| series.labels.get(name).unwrap_or_default().to_owned());
-        for (time_ms, value) in series.points {
-            points.insert((labels.clone(), time_ms), value);
+        for (time, value) in series.points {
+            points.insert((labels.clone(), time), value);
         }
     }
     Ok(points)

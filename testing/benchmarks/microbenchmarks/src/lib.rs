@@ -21,9 +21,10 @@ use tributary_model::Tenant;
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
-use tributary_raft::{CoreOptions, LinkedCore, ReplicatedStore};
+use tributary_raft::{CoreOptions, DeletionTime, LinkedCore, ReplicatedStore};
 use tributary_runtime::{ClusterClock, Shutdown, SystemClock};
 use tributary_store::{Options, SetRetention, ShardCommand, StoreHandle};
+use tributary_time::Timestamp;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// The time without changes on disk after which RocksDB counts as idle.
@@ -103,9 +104,10 @@ impl<'a> BatchSender<'a> {
     pub async fn send(
         &mut self,
         by_shard: BTreeMap<u16, Vec<Vec<u8>>>,
-        watermark_ms: i64,
+        watermark: Timestamp,
     ) -> anyhow::Result<()> {
         let producer = self.producer;
+        let watermark_ms = watermark.as_ms();
         let mut deliveries = Vec::new();
         for (shard, payloads) in by_shard {
             let last_seq = &mut self.seqs[usize::from(shard)];
@@ -144,9 +146,9 @@ impl<'a> BatchSender<'a> {
 }
 
 /// Expires the data of the default tenant as a core with the default settings does at this time.
-pub async fn apply_default_retention(store: &StoreHandle, now_ms: i64) -> anyhow::Result<()> {
+pub async fn apply_default_retention(store: &StoreHandle, now: Timestamp) -> anyhow::Result<()> {
     let policy = Settings::default().retention.effective(Default::default());
-    let cutoffs = tributary_control::cutoffs(&policy, now_ms);
+    let cutoffs = tributary_control::cutoffs(&policy, DeletionTime::for_test(now));
     let command = SetRetention { tenant: Tenant::default().as_str().to_owned(), cutoffs };
     let deliveries =
         (0..store.shards()).map(|shard| deliver(store, ShardId(shard), vec![command.clone()]));

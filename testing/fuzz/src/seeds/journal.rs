@@ -16,6 +16,7 @@ use tributary_model::{Labels, Tenant};
 use tributary_proto::{Ack, BootId, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_runtime::Shutdown;
 use tributary_runtime::testing::TokioClock;
+use tributary_time::NanoTimestamp;
 use tributary_wal::{Index, SegmentLog};
 
 use super::NOW_NS;
@@ -49,7 +50,7 @@ pub(super) fn records(requests: &[Vec<u8>]) -> anyhow::Result<Vec<Vec<u8>>> {
 
 async fn live(disk: &MemoryDisk, boot: u8, requests: &[Vec<u8>]) -> anyhow::Result<()> {
     let fresh = BootIdentity { edge: EdgeId([1; 16]), boot: BootId([boot; 8]), seed: 7 };
-    let clock = Arc::new(TokioClock::starting_at_ns(NOW_NS));
+    let clock = Arc::new(TokioClock::starting_at(NanoTimestamp::from_ns(NOW_NS)));
     let files = Arc::new(disk.clone());
     let (edge, handle) =
         Edge::open(Options::default(), fresh, files, clock, Arc::new(AcceptingShards)).await?;
@@ -71,7 +72,8 @@ async fn take(handle: &EdgeHandle, requests: &[Vec<u8>]) -> anyhow::Result<()> {
         handle.ingest(TraceRequest { tenant, body }).await?;
     }
     let labels = Labels::from_pairs([("__name__", "up"), ("job", "tributary")]);
-    let sample = Sample { labels, time_ms: (NOW_NS / 1_000_000) as i64, value: 1.0 };
+    let time = NanoTimestamp::from_ns(NOW_NS).to_timestamp();
+    let sample = Sample { labels, time, value: 1.0 };
     Ok(handle.ingest_samples(&Tenant::default(), vec![sample], SampleDelivery::WithWindow).await?)
 }
 

@@ -11,12 +11,13 @@ use tributary_proto::link::{Hello, LinkRequest, Propose, ProposeBundle, RequestK
 use tributary_proto::{
     BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
+use tributary_time::{Millis, Timestamp};
 use tributary_traffic::protobuf::{field, label, sample};
 use tributary_wal::encode_message;
 use tributary_wal::message::encode_bundle;
 use tributary_wal::packed_bundle::pack_bundle;
 
-use crate::remote_write::NOW_MS;
+use crate::remote_write::NOW;
 
 const BUILTIN_ALERTS: &str = include_str!("../../../../deploy/alerts/tributary.yml");
 
@@ -50,11 +51,12 @@ pub(super) fn rule_files() -> Vec<Vec<u8>> {
 
 /// A message, and the same as a compressed body.
 pub(super) fn remote_write(is_version_2: bool) -> anyhow::Result<Vec<Vec<u8>>> {
-    let mut series = [0, NOW_MS - 86_400_000, NOW_MS].map(|time_ms| sample(1.5, time_ms)).concat();
+    let mut series =
+        [Timestamp::EPOCH, NOW - Millis::DAY, NOW].map(|time| sample(1.5, time.as_ms())).concat();
     let mut histogram = [field(11, [8, 2, 16, 2]), field(12, [2, 4])].concat();
     let mut exemplar = Vec::new();
-    int64::encode(15, &NOW_MS, &mut histogram);
-    int64::encode(3, &NOW_MS, &mut exemplar);
+    int64::encode(15, &NOW.as_ms(), &mut histogram);
+    int64::encode(3, &NOW.as_ms(), &mut exemplar);
     series.extend(
         [
             field(3 + u32::from(!is_version_2), histogram),
@@ -108,9 +110,9 @@ pub(super) fn link_frames() -> Vec<Vec<u8>> {
 fn samples_with_references() -> Vec<u8> {
     let tenant = Tenant::default();
     let mut request = RequestSamplesBuilder::new(&tenant);
+    let points = [(Timestamp::from_ms(1), 0.1.into()), (Timestamp::from_ms(2), 1.0.into())];
     for job in ["a", "b", "c", "d"] {
-        request
-            .add(&mut vec![("__name__", "up"), ("job", job)], &[(1, 0.1.into()), (2, 1.0.into())]);
+        request.add(&mut vec![("__name__", "up"), ("job", job)], &points);
     }
     let request = request.finish();
     let mut rows: Vec<_> = request.rows().collect();

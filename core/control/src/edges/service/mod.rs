@@ -26,6 +26,7 @@ use tributary_proto::link::{
 use tributary_proto::{EdgeId, ReplicaElector, ShardId, Shards};
 use tributary_raft::{ChangeError, Cluster};
 use tributary_store::DeleteRequest;
+use tributary_time::{Millis, Timestamp};
 
 use crate::control::Control;
 use crate::edges::accounts::EdgeAccount;
@@ -212,7 +213,8 @@ impl<'a> EdgeService<'a> {
             feed,
             replaces_feed,
         } = hello;
-        let clock_offset_ms = now_ms.map(|now_ms| now_ms.saturating_sub(self.cluster.now_ms()));
+        let edge_time = now_ms.map(Timestamp::from_ms);
+        let clock_offset = edge_time.map(|time| time.saturating_since(self.cluster.now()));
         self.check_serving()?;
         self.check_quorum()?;
         self.check_registered(EdgeRejection::Unavailable)?;
@@ -229,8 +231,8 @@ impl<'a> EdgeService<'a> {
         if self.scope().is_some_and(|scope| !can_follow(levels, &region, scope)) {
             return Err(EdgeRejection::Unavailable(TOO_OLD_FOR_LABELS.into()));
         }
-        let signed_off_ms = is_signing_off.then(|| self.cluster.now_ms());
-        self.join(id, EdgeMember { name, region: region.clone(), levels, signed_off_ms }).await?;
+        let signed_off = is_signing_off.then(|| self.cluster.now());
+        self.join(id, EdgeMember { name, region: region.clone(), levels, signed_off }).await?;
         if let Some(feed) = feed
             && membership.level >= Levels::FEEDS
         {
@@ -244,9 +246,9 @@ impl<'a> EdgeService<'a> {
             waiting_bytes,
             registry_version,
             tenants,
-            clock_offset_ms,
+            clock_offset,
             link,
-            at_ms: 0,
+            arrived_at: Timestamp::EPOCH,
         };
         if self.control.reports.add(id, report) {
             info!(peer = %self.peer.name, region, "an edge has connected");
@@ -255,7 +257,7 @@ impl<'a> EdgeService<'a> {
             cluster: self.cluster_id().to_vec().into(),
             shards: membership.shards.into(),
             level: levels.edge_level_in(membership.level),
-            clock_offset_ms: clock_offset_ms.unwrap_or(0),
+            clock_offset_ms: clock_offset.map_or(0, Millis::as_ms),
         }))
     }
 
@@ -401,7 +403,7 @@ impl<'a> EdgeService<'a> {
                 name,
                 region: self.region(String::new()),
                 levels: Levels { oldest: level, newest: level },
-                signed_off_ms: None,
+                signed_off: None,
             },
         )
         .await
@@ -421,7 +423,7 @@ impl<'a> EdgeService<'a> {
         // The cluster forgets the earlier data folders that have signed off. A stolen edge would leave
         // their producers open.
         let is_replaced = |(known_id, known): &(&String, &EdgeMember)| {
-            known.name == member.name && known.signed_off_ms.is_some() && **known_id != id
+            known.name == member.name && known.signed_off.is_some() && **known_id != id
         };
         let replaced: Vec<_> =
             state.edges.iter().filter(is_replaced).map(|(id, _)| id.clone()).collect();

@@ -7,15 +7,16 @@ use async_trait::async_trait;
 use tributary_model::PeerKind;
 use tributary_query::Node;
 use tributary_query::source::SourceError;
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 
+use crate::timeline::every;
 use crate::{
     Aggregates, Gap, Incident, Names, Period, Present, Priority, Progress, Query, Record, Row,
-    STEP_MS, Slice, Target, Targets, Totals, Watcher,
+    STEP, Slice, Target, Targets, Totals, Watcher,
 };
 
 /// A midnight. The tests give their times in minutes after it.
-const TODAY_MS: i64 = 20_000 * DAY_MS;
+const TODAY: Timestamp = Timestamp::EPOCH.saturating_add(Millis::from_days(20_000));
 pub(super) const HOUR: i64 = 60;
 pub(super) const DAY: i64 = 24 * HOUR;
 
@@ -56,7 +57,7 @@ pub(super) struct State {
 pub(super) type Place = (&'static str, &'static str, f64);
 
 pub(super) struct Company {
-    start_ms: i64,
+    start: Timestamp,
     rows: Vec<(Slice, Target, Vec<Totals>)>,
     /// A region whose spans of some minutes have not arrived.
     pub(super) hidden: Option<(&'static str, Range<i64>)>,
@@ -67,17 +68,17 @@ pub(super) struct Company {
 pub(super) struct Watch {
     pub(super) company: Company,
     pub(super) watcher: Watcher,
-    now_ms: i64,
+    now: Timestamp,
     /// Whether the cores know that the hidden spans are missing.
     pub(super) knows_gap: bool,
 }
 
-pub(super) fn ms(minute: i64) -> i64 {
-    TODAY_MS + minute * 60_000
+pub(super) fn at(minute: i64) -> Timestamp {
+    TODAY + Millis::from_mins(minute)
 }
 
-pub(super) fn minute(time_ms: i64) -> i64 {
-    (time_ms - TODAY_MS).div_euclid(60_000)
+pub(super) fn minute(time: Timestamp) -> i64 {
+    (time.floor(Millis::MINUTE) - TODAY) / Millis::MINUTE
 }
 
 impl Company {
@@ -91,13 +92,13 @@ impl Company {
         minutes: Range<i64>,
         change: impl Fn(&mut State),
     ) -> Self {
-        let start_ms = ms(minutes.start);
+        let start = at(minutes.start);
         let mut rows = Vec::new();
         for &(environment, region, share) in places {
             let mut columns = BTreeMap::<(&str, &str), Column>::new();
-            for time_ms in (start_ms..ms(minutes.end)).step_by(STEP_MS as usize) {
+            for time in every(STEP, start..at(minutes.end)) {
                 let mut states = NODES.map(|(node, per_second, own_ms)| {
-                    let minute = minute(time_ms);
+                    let minute = minute(time);
                     let per_second = share * per_second;
                     State {
                         minute,
@@ -119,13 +120,13 @@ impl Company {
             let row = |(ends, column): (_, Column)| (slice.clone(), target(ends), column.steps);
             rows.extend(columns.into_iter().map(row));
         }
-        Company { start_ms, rows, hidden: None, refuses: |_| false }
+        Company { start, rows, hidden: None, refuses: |_| false }
     }
 
     /// Begins to watch at a time, with all data before it as history.
     pub(super) async fn watched_from(self, minute: i64) -> Watch {
         let watcher = Watcher::new(Vec::new(), Progress::default(), 1 << 20);
-        let mut watch = Watch { company: self, watcher, now_ms: ms(minute), knows_gap: false };
+        let mut watch = Watch { company: self, watcher, now: at(minute), knows_gap: false };
         watch.catch_up().await;
         watch.examine_history().await;
         watch
@@ -134,17 +135,19 @@ impl Company {
     fn totals(
         &self,
         (slice, _, steps): &(Slice, Target, Vec<Totals>),
-        start_ms: i64,
-        end_ms: i64,
+        start: Timestamp,
+        end: Timestamp,
     ) -> Totals {
-        let index = |time_ms: i64| {
-            ((time_ms - self.start_ms) / STEP_MS).clamp(0, steps.len() as i64) as usize
-        };
+        let index =
+            |time: Timestamp| ((time - self.start) / STEP).clamp(0, steps.len() as i64) as usize;
         let hidden =
             self.hidden.as_ref().filter(|(region, _)| slice.region.as_deref() == Some(region));
         let hidden =
-            hidden.map_or(0..0, |(_, minutes)| index(ms(minutes.start))..index(ms(minutes.end)));
-        (index(start_ms)..index(end_ms)).filter(|at| !hidden.contains(at)).map(|at| steps[at]).sum()
+            hidden.map_or(0..0, |(_, minutes)| index(at(minutes.start))..index(at(minutes.end)));
+        (index(start)..index(end))
+            .filter(|step| !hidden.contains(step))
+            .map(|step| steps[step])
+            .sum()
     }
 }
 
@@ -162,8 +165,8 @@ impl Aggregates for Company {
         for row @ (slice, target, _) in &self.rows {
             if !matches!(query.targets, Targets::One(wanted) if wanted != target) {
                 let steps = (0..query.steps).map(|step| {
-                    let start_ms = query.start_ms + step as i64 * query.step_ms;
-                    (step, self.totals(row, start_ms, start_ms + query.range_ms))
+                    let start = query.start + step as i64 * query.step;
+                    (step, self.totals(row, start, start + query.range))
                 });
                 let steps: Vec<_> = steps.filter(|(_, totals)| totals.requests > 0.0).collect();
                 visit(Row { slice, target, steps: &steps });
@@ -172,26 +175,20 @@ impl Aggregates for Company {
         Ok(())
     }
 
-    async fn requests(&self, period: Period, step_ms: i64) -> Result<Vec<f64>, SourceError> {
+    async fn requests(&self, period: Period, step: Millis) -> Result<Vec<f64>, SourceError> {
         let services = self.rows.iter().filter(|(_, target, _)| target.is_service());
-        let requests_in_step = |start_ms| {
-            services
-                .clone()
-                .map(|row| self.totals(row, start_ms, start_ms + step_ms).requests)
-                .sum()
+        let requests_in_step = |start| {
+            services.clone().map(|row| self.totals(row, start, start + step).requests).sum()
         };
-        Ok((period.start_ms..period.end_ms)
-            .step_by(step_ms as usize)
-            .map(requests_in_step)
-            .collect())
+        Ok(every(step, period.start..period.end).map(requests_in_step).collect())
     }
 }
 
 impl Watch {
     /// Follows the present step by step.
     pub(super) async fn until(&mut self, minute: i64) {
-        while self.now_ms < ms(minute) {
-            self.now_ms += STEP_MS;
+        while self.now < at(minute) {
+            self.now += STEP;
             self.catch_up().await;
         }
     }
@@ -205,7 +202,7 @@ impl Watch {
     /// Looks for late data until it has settled, and examines up to so many blocks of it.
     pub(super) async fn replay(&mut self, priority: Priority, mut blocks: usize) {
         for _ in 0..2 {
-            self.watcher.check_history(&self.company, priority, None, self.now_ms).await.unwrap();
+            self.watcher.check_history(&self.company, priority, None, self.now).await.unwrap();
         }
         while blocks > 0 && self.watcher.can_replay(priority) {
             self.watcher.replay(&self.company, priority).await.unwrap();
@@ -214,9 +211,9 @@ impl Watch {
     }
 
     pub(super) fn pending(&self) -> Vec<[i64; 2]> {
-        let always = Period { start_ms: 0, end_ms: i64::MAX };
+        let always = Period { start: Timestamp::EPOCH, end: Timestamp::MAX };
         let pending = self.watcher.progress().examination(always).pending;
-        pending.into_iter().map(|period| period.map(minute)).collect()
+        pending.into_iter().map(|period| period.map(Timestamp::from_ms).map(minute)).collect()
     }
 
     /// Another evaluator continues at a time, from what was stored.
@@ -225,7 +222,7 @@ impl Watch {
             self.watcher.records().map(|record| Record::from_message(record.to_message()));
         let progress = Progress::from_message(self.watcher.progress().to_message());
         self.watcher = Watcher::new(records.collect(), progress, 1 << 20);
-        self.now_ms = ms(minute);
+        self.now = at(minute);
         self.catch_up().await;
     }
 
@@ -246,18 +243,18 @@ impl Watch {
     }
 
     async fn catch_up(&mut self) {
-        let end_ms = self.now_ms;
+        let end = self.now;
         let hidden = self
             .company
             .hidden
             .iter()
-            .filter(|(_, minutes)| self.knows_gap && ms(minutes.start) < end_ms);
+            .filter(|(_, minutes)| self.knows_gap && at(minutes.start) < end);
         let gap = |(region, minutes): &(&str, Range<i64>)| Gap {
             region: (*region).into(),
-            since_ms: ms(minutes.start),
-            until_ms: end_ms,
+            since: at(minutes.start),
+            until: end,
         };
-        let present = Present { end_ms, gaps: hidden.map(gap).collect() };
+        let present = Present { end, gaps: hidden.map(gap).collect() };
         while !self.watcher.has_reached(&present) {
             self.watcher.follow(&self.company, &present).await.unwrap();
         }
@@ -279,7 +276,7 @@ impl Column {
             *carried += more - whole;
             whole
         };
-        let requests = take_whole(&mut self.requests, per_second * (STEP_MS / 1000) as f64);
+        let requests = take_whole(&mut self.requests, per_second * STEP.as_secs_f64());
         let failures = take_whole(&mut self.failures, failing * requests).min(requests);
         let halves =
             [0.6, 1.4].map(|factor| Totals::uniform(requests / 2.0, factor * mean_ms, false));

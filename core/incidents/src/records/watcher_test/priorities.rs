@@ -1,6 +1,6 @@
 //! The order in which late data is examined.
 
-use super::company::{Company, DAY, HOUR, Place, Watch, ms};
+use super::company::{Company, DAY, HOUR, Place, Watch, at};
 use super::{AT_14, slow_database};
 use crate::{IncidentState, Priority};
 
@@ -69,7 +69,7 @@ async fn recent_hours_wait_while_earlier_days_arrive() {
     for has_settled in [false, true] {
         watch
             .watcher
-            .check_history(&watch.company, Priority::Background, None, ms(AT_14))
+            .check_history(&watch.company, Priority::Background, None, at(AT_14))
             .await
             .unwrap();
         assert_eq!(watch.watcher.can_replay(Priority::Urgent), has_settled);
@@ -112,18 +112,18 @@ async fn a_revision_takes_the_place_of_the_checks_only_if_both_have_found_nothin
     company.hidden = Some(("", -DAY..-DAY + HOUR));
     let mut watch = company.watched_from(AT_14).await;
     watch.examine_history().await;
-    let now_ms = ms(AT_14);
+    let now = at(AT_14);
     for priority in Priority::ALL {
-        assert!(!watch.watcher.confirm_history(Some(1), now_ms));
-        watch.watcher.check_history(&watch.company, priority, Some(1), now_ms).await.unwrap();
+        assert!(!watch.watcher.confirm_history(Some(1), now));
+        watch.watcher.check_history(&watch.company, priority, Some(1), now).await.unwrap();
     }
     let confirmed = [Some(1), Some(2), None, Some(1)]
-        .map(|revision| watch.watcher.confirm_history(revision, now_ms));
+        .map(|revision| watch.watcher.confirm_history(revision, now));
     assert_eq!(confirmed, [true, false, false, false]);
 
     watch.company.hidden = None;
     for priority in Priority::ALL {
-        watch.watcher.check_history(&watch.company, priority, Some(2), now_ms).await.unwrap();
+        watch.watcher.check_history(&watch.company, priority, Some(2), now).await.unwrap();
     }
-    assert!(!watch.watcher.confirm_history(Some(2), now_ms), "an hour is still to be examined");
+    assert!(!watch.watcher.confirm_history(Some(2), now), "an hour is still to be examined");
 }

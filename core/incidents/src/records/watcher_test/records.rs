@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::company::{Company, DAY, HOUR, State, ms};
+use super::company::{Company, DAY, HOUR, State, at};
 use super::{AT_14, REGIONS, drifting_database, slow_database};
 use crate::{Incident, IncidentState, Period, Priority, Targets};
 
@@ -43,9 +43,9 @@ async fn a_lagging_region_is_missing_data_and_its_incident_is_found_when_it_arri
     watch.knows_gap = true;
     watch.until(AT_14 + 30).await;
     assert_eq!(watch.outline(), ["reports failures 860.."]);
-    let day = Period { start_ms: ms(0), end_ms: ms(DAY) };
+    let day = Period { start: at(0), end: at(DAY) };
     let [gap] = &watch.watcher.progress().examination(day).missing_data[..] else { panic!() };
-    assert_eq!((&*gap.region, gap.since_ms), ("eu", ms(AT_14)));
+    assert_eq!((&*gap.region, gap.since), ("eu", at(AT_14)));
 
     watch.company.hidden = None;
     watch.until(AT_14 + 40).await;

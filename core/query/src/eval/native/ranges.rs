@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use tributary_model::{METRIC_NAME, NativeHistogram};
+use tributary_time::Timestamp;
 
 use super::sum::add_cells;
 use crate::annotations::Annotations;
@@ -16,7 +17,6 @@ use crate::eval::ranges::over_time::compute;
 use crate::eval::ranges::samples::Samples;
 use crate::eval::ranges::windows::{SampleRange, SelectorRanges};
 use crate::plan::RangeFunction;
-use crate::source::TimeMs;
 
 pub(crate) struct NativeRanges {
     series: Arc<[Samples]>,
@@ -34,7 +34,7 @@ pub(crate) struct NativeRanges {
 #[derive(Default)]
 struct CellSeries {
     metric: String,
-    times: Arc<[TimeMs]>,
+    times: Arc<[Timestamp]>,
     cells: Vec<Cell>,
     /// For each sample, whether the counter was reset since the one before. A change between float
     /// and histogram is a reset.
@@ -158,12 +158,12 @@ impl NativeRanges {
             return Ok(None);
         };
         let factor = match function {
-            RangeFunction::InstantRate => 1000.0 / (last_time - first_time) as f64,
+            RangeFunction::InstantRate => 1000.0 / (last_time - first_time).as_ms() as f64,
             RangeFunction::InstantDelta => 1.0,
             RangeFunction::Delta => coverage.gauge_factor(),
             RangeFunction::Rate => {
                 coverage.counter_factor(change.count, histograms[0].count)
-                    / (self.ranges.length as f64 / 1000.0)
+                    / self.ranges.length.as_secs_f64()
             }
             _ => coverage.counter_factor(change.count, histograms[0].count),
         };

@@ -5,10 +5,11 @@
 //! 1.1 average sample intervals away, and otherwise by half an interval. A counter is not
 //! extrapolated to below zero.
 
+use tributary_time::{Millis, Timestamp};
+
 use super::resets::Resets;
 use super::windows::SampleRange;
 use crate::plan::RangeFunction;
-use crate::source::TimeMs;
 
 /// An end of the range is near if it is less than this many average sample intervals away.
 const NEAR: f64 = 1.1;
@@ -26,24 +27,23 @@ impl Coverage {
     /// Computes how much of the time range of `window` is covered by `count` samples, of which the
     /// first is at `first` and the last at `last`. Returns `None` if there are fewer than two.
     pub(crate) fn new(
-        first: TimeMs,
-        last: TimeMs,
+        first: Timestamp,
+        last: Timestamp,
         count: usize,
         window: SampleRange,
     ) -> Option<Self> {
         if count < 2 {
             return None;
         }
-        let seconds = |millis: i64| millis as f64 / 1_000.0;
-        let sampled = seconds(last - first);
+        let sampled = (last - first).as_secs_f64();
         let average = sampled / (count - 1) as f64;
         let extrapolated = |distance: f64| {
             if distance >= average * NEAR { average / 2.0 } else { distance }
         };
         Some(Coverage {
             sampled,
-            to_start: extrapolated(seconds(first - window.start)),
-            to_end: extrapolated(seconds(window.end - last)),
+            to_start: extrapolated((first - window.start).as_secs_f64()),
+            to_end: extrapolated((window.end - last).as_secs_f64()),
         })
     }
 
@@ -76,7 +76,7 @@ pub(crate) struct RangeCoverage {
 impl RangeCoverage {
     /// Computes the coverage of a range in a series with these timestamps. Returns `None` if the
     /// range has fewer than two samples.
-    pub(crate) fn new(window: SampleRange, times: &[TimeMs]) -> Option<Self> {
+    pub(crate) fn new(window: SampleRange, times: &[Timestamp]) -> Option<Self> {
         let count = window.until.saturating_sub(window.from);
         let first = window.from;
         let last = window.until.saturating_sub(1);
@@ -94,12 +94,8 @@ pub(crate) struct Extrapolation {
 }
 
 impl Extrapolation {
-    pub(crate) fn new(function: RangeFunction, range_ms: i64) -> Self {
-        Extrapolation {
-            function,
-            range_seconds: range_ms as f64 / 1_000.0,
-            resets: Resets::default(),
-        }
+    pub(crate) fn new(function: RangeFunction, range: Millis) -> Self {
+        Extrapolation { function, range_seconds: range.as_secs_f64(), resets: Resets::default() }
     }
 
     /// Computes a row of results from a series' values and its time ranges.
@@ -144,10 +140,13 @@ impl Extrapolation {
 mod tests {
     use super::*;
 
-    fn increase(times: &[i64], samples: &[f64], start: i64, end: i64) -> Option<f64> {
+    fn increase(times_ms: &[i64], samples: &[f64], start_ms: i64, end_ms: i64) -> Option<f64> {
+        let times: Vec<_> = times_ms.iter().copied().map(Timestamp::from_ms).collect();
+        let start = Timestamp::from_ms(start_ms);
+        let end = Timestamp::from_ms(end_ms);
         let from = times.iter().take_while(|&&t| t <= start).count();
         let until = times.iter().take_while(|&&t| t <= end).count();
-        let windows = [RangeCoverage::new(SampleRange { start, end, from, until }, times)];
+        let windows = [RangeCoverage::new(SampleRange { start, end, from, until }, &times)];
         let mut values = [0.0];
         let mut present = [false];
         let mut extrapolation = Extrapolation::new(RangeFunction::Increase, end - start);

@@ -57,7 +57,7 @@ impl Operator for Lookup {
         for (step, &at) in self.latest.iter().enumerate() {
             if at != NONE && !is_stale(series.values[at]) {
                 values[step] = if self.returns_times {
-                    series.times[at] as f64 / 1_000.0
+                    series.times[at].as_secs_f64()
                 } else {
                     series.values[at]
                 };

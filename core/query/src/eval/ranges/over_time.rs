@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use tributary_time::Timestamp;
+
 use super::samples::Samples;
 use super::windows::SelectorRanges;
 use crate::annotations::Annotations;
@@ -12,7 +14,6 @@ use crate::eval::meter::Meter;
 use crate::eval::operator::{Operand, Operator, PORTION};
 use crate::eval::statistics::{RunningMean, compensated_add, quantile, regression, variance};
 use crate::plan::RangeFunction;
-use crate::source::TimeMs;
 
 pub(crate) struct OverTime {
     series: Arc<[Samples]>,
@@ -133,8 +134,8 @@ impl Operator for OverTime {
 pub(crate) fn compute(
     function: RangeFunction,
     values: &[f64],
-    times: &[TimeMs],
-    time: TimeMs,
+    times: &[Timestamp],
+    time: Timestamp,
     scalar: Option<f64>,
     sorted: &mut Vec<f64>,
 ) -> Option<f64> {
@@ -177,7 +178,7 @@ pub(crate) fn compute(
         RangeFunction::InstantDelta => last - values[values.len().checked_sub(2)?],
         RangeFunction::InstantRate => {
             let before = values.len().checked_sub(2)?;
-            let seconds = (times[times.len() - 1] - times[before]) as f64 / 1000.0;
+            let seconds = (times[times.len() - 1] - times[before]).as_secs_f64();
             let change = if last < values[before] { last } else { last - values[before] };
             return (seconds > 0.0).then_some(change / seconds);
         }

@@ -4,19 +4,20 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use tributary_model::{Labels, SampleValue};
+use tributary_time::Timestamp;
 
 use crate::annotations::Annotations;
 use crate::error::Error;
 use crate::native_column::NativeColumn;
-use crate::source::{MAX_HOLD_MS, Series, TimeMs};
+use crate::source::{MAX_HOLD, Series};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Samples {
     pub(crate) labels: Labels,
-    pub(crate) times: Arc<[TimeMs]>,
+    pub(crate) times: Arc<[Timestamp]>,
     pub(crate) values: Vec<f64>,
     pub(crate) natives: NativeColumn,
-    pub(crate) complete_to: Option<TimeMs>,
+    pub(crate) complete_to: Option<Timestamp>,
 }
 
 /// Checks the series that a source returned, and sorts them by labels, so that results do not
@@ -50,7 +51,7 @@ pub(crate) fn prepare(
     if ignore_completeness {
         for series in &mut prepared {
             if series.complete_to.is_some() {
-                series.complete_to = Some(TimeMs::MAX);
+                series.complete_to = Some(Timestamp::MAX);
             }
         }
     }
@@ -64,10 +65,10 @@ pub(crate) fn prepare(
 
 impl Samples {
     /// The time at which to evaluate the series for `time`. If the series is not complete up to
-    /// `time`, this is the time up to which it is, but at most [`MAX_HOLD_MS`] earlier.
-    pub(crate) fn as_of(complete_to: Option<TimeMs>, time: TimeMs) -> TimeMs {
+    /// `time`, this is the time up to which it is, but at most [`MAX_HOLD`] earlier.
+    pub(crate) fn as_of(complete_to: Option<Timestamp>, time: Timestamp) -> Timestamp {
         match complete_to {
-            Some(complete) if time > complete => complete.max(time - MAX_HOLD_MS),
+            Some(complete) if time > complete => complete.max(time - MAX_HOLD),
             _ => time,
         }
     }
@@ -115,28 +116,32 @@ pub(crate) fn shares_times(a: &Samples, b: &Samples) -> bool {
 mod tests {
     use super::*;
 
-    fn series(job: &str, times: Arc<[TimeMs]>, values: Vec<f64>) -> Series {
+    fn at(ms: i64) -> Timestamp {
+        Timestamp::from_ms(ms)
+    }
+
+    fn series(job: &str, times: Arc<[Timestamp]>, values: Vec<f64>) -> Series {
         let labels = Labels::from_pairs([("job", job)]);
-        Series { labels, times, values, natives: NativeColumn::default(), complete_to: Some(7) }
+        Series { labels, times, values, natives: NativeColumn::default(), complete_to: Some(at(7)) }
     }
 
     #[test]
     fn an_incomplete_series_only_complete_for_a_minute_at_most() {
-        assert_eq!(Samples::as_of(None, 100_000), 100_000);
-        assert_eq!(Samples::as_of(Some(90_000), 80_000), 80_000);
-        assert_eq!(Samples::as_of(Some(90_000), 100_000), 90_000);
-        assert_eq!(Samples::as_of(Some(10_000), 100_000), 40_000);
+        assert_eq!(Samples::as_of(None, at(100_000)), at(100_000));
+        assert_eq!(Samples::as_of(Some(at(90_000)), at(80_000)), at(80_000));
+        assert_eq!(Samples::as_of(Some(at(90_000)), at(100_000)), at(90_000));
+        assert_eq!(Samples::as_of(Some(at(10_000)), at(100_000)), at(40_000));
     }
 
     #[test]
     fn series_are_sorted_and_duplicates_are_rejected() {
-        let times: Arc<[TimeMs]> = vec![1].into();
+        let times: Arc<[Timestamp]> = vec![at(1)].into();
         let for_job = |job| series(job, times.clone(), vec![1.0]);
         let mut notes = Annotations::default();
         let prepared =
             prepare(vec![for_job("b"), for_job("a")], true, &mut notes).expect("distinct");
         assert_eq!(prepared[0].labels.get("job"), Some("a"));
-        assert_eq!(prepared[0].complete_to, Some(TimeMs::MAX));
+        assert_eq!(prepared[0].complete_to, Some(Timestamp::MAX));
         assert!(matches!(
             prepare(vec![for_job("a"), for_job("a")], false, &mut notes),
             Err(Error::Internal(_))
@@ -146,7 +151,7 @@ mod tests {
 
     #[test]
     fn span_metric_hides_stored_samples_with_its_labels() {
-        let times: Arc<[TimeMs]> = vec![1].into();
+        let times: Arc<[Timestamp]> = vec![at(1)].into();
         let span_metric = series("a", times.clone(), vec![1.0]);
         let stored = Series { complete_to: None, ..series("a", times, vec![2.0]) };
         let mut notes = Annotations::default();
@@ -157,8 +162,8 @@ mod tests {
 
     #[test]
     fn series_with_the_same_times_are_adjacent() {
-        let x: Arc<[TimeMs]> = vec![1].into();
-        let y: Arc<[TimeMs]> = vec![1].into();
+        let x: Arc<[Timestamp]> = vec![at(1)].into();
+        let y: Arc<[Timestamp]> = vec![at(1)].into();
         let input = [("a", &x), ("b", &y), ("c", &x), ("d", &y)];
         let input = input.map(|(job, times)| series(job, times.clone(), vec![0.0]));
         let prepared = prepare(input.into(), false, &mut Annotations::default()).expect("distinct");

@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use tributary_model::WindowEnd;
 use tributary_store::{RetentionCutoffs, Tier};
+use tributary_time::{Millis, Timestamp};
 
 use super::samples::Samples;
 use crate::plan::Scan;
-use crate::source::TimeMs;
 use crate::steps::Steps;
 
 /// The samples `from..until` of a series, which are those in the time range
@@ -15,10 +15,10 @@ use crate::steps::Steps;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SampleRange {
     /// The start of the time range, which is excluded.
-    pub(crate) start: TimeMs,
+    pub(crate) start: Timestamp,
     /// The end of the time range: the evaluation time minus the offset, or earlier if the series is
     /// not complete.
-    pub(crate) end: TimeMs,
+    pub(crate) end: Timestamp,
     pub(crate) from: usize,
     pub(crate) until: usize,
 }
@@ -27,19 +27,19 @@ pub(crate) struct SampleRange {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SelectorRanges {
     pub(crate) steps: Steps,
-    pub(crate) offset: TimeMs,
+    pub(crate) offset: Millis,
     /// The time of an `@` modifier. If it is set, all steps read the range of this time instead of
     /// their own.
-    pub(crate) at: Option<TimeMs>,
-    pub(crate) length: TimeMs,
+    pub(crate) at: Option<Timestamp>,
+    pub(crate) length: Millis,
     /// The retention cutoffs, before which series of deltas have a sample only for each minute or
     /// hour. A range that lies between two such samples has the earlier one.
     pub(crate) cutoffs: RetentionCutoffs,
 }
 
 impl SelectorRanges {
-    pub(crate) fn for_scan(scan: &Scan, steps: Steps, lookback: TimeMs) -> Self {
-        let length = scan.range_ms.unwrap_or(lookback);
+    pub(crate) fn for_scan(scan: &Scan, steps: Steps, lookback: Millis) -> Self {
+        let length = scan.range.unwrap_or(lookback);
         SelectorRanges {
             steps,
             offset: scan.offset,
@@ -52,8 +52,8 @@ impl SelectorRanges {
     /// Returns the sample range of each evaluation time.
     pub(crate) fn over(
         &self,
-        times: &[TimeMs],
-        complete_to: Option<TimeMs>,
+        times: &[Timestamp],
+        complete_to: Option<Timestamp>,
     ) -> impl Iterator<Item = SampleRange> {
         self.over_steps(0..self.steps.count(), times, complete_to)
     }
@@ -63,8 +63,8 @@ impl SelectorRanges {
     pub(crate) fn over_steps(
         &self,
         steps: Range<usize>,
-        times: &[TimeMs],
-        complete_to: Option<TimeMs>,
+        times: &[Timestamp],
+        complete_to: Option<Timestamp>,
     ) -> impl Iterator<Item = SampleRange> {
         let ranges = *self;
         let end_of = move |step: usize| {
@@ -89,44 +89,45 @@ impl SelectorRanges {
 }
 
 /// The end of the last rollup up to a time, if the deltas of that time are rolled up.
-pub(crate) fn rollup_before(cutoffs: RetentionCutoffs, time: TimeMs) -> Option<TimeMs> {
-    let width_ms = match cutoffs.tier(WindowEnd(time))? {
+pub(crate) fn rollup_before(cutoffs: RetentionCutoffs, time: Timestamp) -> Option<Timestamp> {
+    let width = match cutoffs.tier(WindowEnd::at(time))? {
         Tier::Raw => return None,
-        Tier::Minutes => 60_000,
-        Tier::Hours => 3_600_000,
+        Tier::Minutes => Millis::MINUTE,
+        Tier::Hours => Millis::HOUR,
     };
-    Some(time - time.rem_euclid(width_ms))
+    Some(time.floor(width))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn seen(ranges: SelectorRanges, complete_to: Option<TimeMs>) -> Vec<(usize, usize)> {
-        let times = [10_000, 20_000, 30_000, 40_000, 50_000];
+    fn seen(ranges: SelectorRanges, complete_to: Option<Timestamp>) -> Vec<(usize, usize)> {
+        let times = [10, 20, 30, 40, 50].map(Timestamp::from_secs);
         ranges.over(&times, complete_to).map(|w| (w.from, w.until)).collect()
     }
 
-    fn ranges(offset: TimeMs) -> SelectorRanges {
-        let steps = Steps { start: 30_000, end: 60_000, step: 10_000 };
-        SelectorRanges::for_scan(&Scan { offset, ..Scan::default() }, steps, 20_000)
+    fn ranges(offset: Millis) -> SelectorRanges {
+        let steps = Steps::from_ms(30_000, 60_000, 10_000);
+        SelectorRanges::for_scan(&Scan { offset, ..Scan::default() }, steps, Millis::from_secs(20))
     }
 
     #[test]
     fn ranges_exclude_their_start_and_include_their_end() {
-        assert_eq!(seen(ranges(0), None), [(1, 3), (2, 4), (3, 5), (4, 5)]);
+        assert_eq!(seen(ranges(Millis::ZERO), None), [(1, 3), (2, 4), (3, 5), (4, 5)]);
     }
 
     #[test]
     fn an_offset_moves_the_whole_window() {
-        let back = ranges(10_000);
+        let back = ranges(Millis::from_secs(10));
         assert_eq!(seen(back, None), [(0, 2), (1, 3), (2, 4), (3, 5)]);
-        let ahead = ranges(-10_000);
+        let ahead = ranges(Millis::from_secs(-10));
         assert_eq!(seen(ahead, None), [(2, 4), (3, 5), (4, 5), (5, 5)]);
     }
 
     #[test]
     fn incomplete_series_is_evaluated_at_its_complete_time() {
-        assert_eq!(seen(ranges(0), Some(35_000)), [(1, 3), (1, 3), (1, 3), (1, 3)]);
+        let complete_to = Some(Timestamp::from_secs(35));
+        assert_eq!(seen(ranges(Millis::ZERO), complete_to), [(1, 3), (1, 3), (1, 3), (1, 3)]);
     }
 }

@@ -14,12 +14,13 @@ use tributary_model::{
     CostMetric, Field, Labels, METRIC_NAME, Metric, ModelLabel, PriceList, Prices, TokenKind,
 };
 use tributary_store::{Listing, ListingSubject, MatchOp, Matcher};
+use tributary_time::Timestamp;
 
 use super::SpanSeries;
 use super::nodes::with_retries;
 use super::sums::exact_name;
 use crate::scan::{ScanRequest, ScanResult};
-use crate::source::{LabelsRequest, ListedLabels, Selection, SourceError, TimeMs};
+use crate::source::{LabelsRequest, ListedLabels, Selection, SourceError};
 
 const TOKEN_TYPE: &str = "token_type";
 /// The values of [`TOKEN_TYPE`], each with the tokens that have its price.
@@ -127,8 +128,8 @@ impl Cost {
     }
 
     /// What one token adds to the metric if its call ends at this time.
-    fn weight(&self, prices: &Prices<'_>, kind: TokenKind, time_ms: TimeMs) -> Option<f64> {
-        let price = prices.at(kind, time_ms);
+    fn weight(&self, prices: &Prices<'_>, kind: TokenKind, time: Timestamp) -> Option<f64> {
+        let price = prices.at(kind, time);
         match self.metric {
             CostMetric::Dollars => price.map(|dollars| dollars / 1e6),
             CostMetric::UnpricedTokens => price.is_none().then_some(1.0),
@@ -137,8 +138,13 @@ impl Cost {
 
     /// Whether the metric has tokens of some time in a range. Otherwise it has no value there, so
     /// that a model without a price does not look free.
-    fn has_value(&self, prices: &Prices<'_>, kind: TokenKind, range: (TimeMs, TimeMs)) -> bool {
-        periods(prices, range).any(|start_ms| self.weight(prices, kind, start_ms).is_some())
+    fn has_value(
+        &self,
+        prices: &Prices<'_>,
+        kind: TokenKind,
+        range: (Timestamp, Timestamp),
+    ) -> bool {
+        periods(prices, range).any(|start| self.weight(prices, kind, start).is_some())
     }
 
     fn model_name(&self, labels: &Labels) -> String {
@@ -172,6 +178,9 @@ fn parts_of(priced: TokenKind) -> Vec<(TokenKind, f64)> {
 }
 
 /// The start of a range, and the times within it at which the prices change.
-fn periods(prices: &Prices<'_>, (start, end): (TimeMs, TimeMs)) -> impl Iterator<Item = TimeMs> {
-    [start].into_iter().chain(prices.changes_ms().filter(move |time| start < *time && *time < end))
+fn periods(
+    prices: &Prices<'_>,
+    (start, end): (Timestamp, Timestamp),
+) -> impl Iterator<Item = Timestamp> {
+    [start].into_iter().chain(prices.changes().filter(move |time| start < *time && *time < end))
 }

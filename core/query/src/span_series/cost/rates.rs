@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::{CostMetric, Labels, METRIC_NAME, TokenKind};
+use tributary_time::{Millis, Timestamp};
 
 use super::{Cost, TOKEN_TYPE, parts_of, periods};
 use crate::scan::{ScanResult, Stage};
 use crate::source::{
     AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, SeriesSet, SourceError,
-    TimeMs,
 };
 use crate::span_series::SpanSeries;
 use crate::span_series::nodes::{Wanted, with_retries};
@@ -39,7 +39,7 @@ impl Cost {
     pub(super) async fn scan_rates(
         mut self,
         mut request: AggregateRequest,
-        held_at: Option<TimeMs>,
+        held_at: Option<Timestamp>,
     ) -> Result<ScanResult, SourceError> {
         request.aggregation = match request.aggregation {
             Some(Aggregation { op: op @ AggregateOp::Sum, grouping: Grouping::By(kept) }) => {
@@ -85,21 +85,21 @@ impl Cost {
         }
         let mut sums = BTreeMap::<(&Labels, usize), Vec<Cell>>::new();
         let starts = BTreeSet::from_iter(prices.values().flat_map(|of| periods(of, whole)));
-        for start_ms in starts {
-            let is_first = start_ms == selection.start;
+        for start in starts {
+            let is_first = start == selection.start;
             let later;
             let since = if is_first {
                 &all
             } else {
-                later = self.read_tokens(request, Some(start_ms), notes).await?;
+                later = self.read_tokens(request, Some(start), notes).await?;
                 &later
             };
             for (labels, prices) in &prices {
                 for (at, (_, kind)) in self.types.iter().enumerate() {
                     let Some(tokens) = priced_tokens(since, labels, *kind) else { continue };
-                    let before = prices.at(*kind, start_ms - 1);
+                    let before = prices.at(*kind, start - Millis::ONE);
                     let before = if is_first { Cell::default() } else { Cell::for_token(before) };
-                    let after = Cell::for_token(prices.at(*kind, start_ms));
+                    let after = Cell::for_token(prices.at(*kind, start));
                     let row = sums.entry((labels, at)).or_default();
                     row.resize(tokens.len(), Cell::default());
                     for (sum, count) in row.iter_mut().zip(tokens) {
@@ -119,13 +119,14 @@ impl Cost {
                 unpriced.insert(self.model_name(labels));
             }
             let cells = sums.into_iter().zip(&all[kind as usize].0[labels]);
-            let values = cells.zip(request.steps.iter()).map(|((sum, tokens), time_ms)| {
+            let values = cells.zip(request.steps.iter()).map(|((sum, tokens), time)| {
                 let (value, counted, others) = match self.metric {
                     CostMetric::Dollars => (sum.dollars, sum.priced, sum.unpriced),
                     CostMetric::UnpricedTokens => (sum.unpriced, sum.unpriced, sum.priced),
                 };
                 // Tokens without a price must not look free.
-                let would_count = self.weight(&prices[labels], kind, time_ms - request.offset - 1);
+                let would_count =
+                    self.weight(&prices[labels], kind, time - request.offset - Millis::ONE);
                 let has_value = counted > 0.0 || (others <= 0.0 && would_count.is_some());
                 tokens.filter(|_| has_value).map(|_| value.max(0.0))
             });
@@ -134,14 +135,14 @@ impl Cost {
         Ok((result, unpriced))
     }
 
-    /// Computes the request for each kind of tokens. With `since_ms`, earlier ones do not count.
+    /// Computes the request for each kind of tokens. With `since`, earlier ones do not count.
     async fn read_tokens(
         &self,
         request: &AggregateRequest,
-        since_ms: Option<TimeMs>,
+        since: Option<Timestamp>,
         notes: &mut SeriesSet,
     ) -> Result<TokenRows, SourceError> {
-        let source = SpanSeries { tokens_since_ms: since_ms, ..self.tokens.clone() };
+        let source = SpanSeries { tokens_since: since, ..self.tokens.clone() };
         let mut all = TokenRows::default();
         for kind in self.kinds() {
             let request =

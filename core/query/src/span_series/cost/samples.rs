@@ -4,17 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::{Labels, METRIC_NAME, TokenKind};
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 
 use super::{Cost, parts_of};
 use crate::eval::is_stale;
 use crate::scan::ScanResult;
-use crate::source::{AggregateRequest, SampleFunction, Selection, Series, SourceError, TimeMs};
+use crate::source::{AggregateRequest, SampleFunction, Selection, Series, SourceError};
 use crate::span_series::nodes::with_retries;
 use crate::steps::Steps;
 
 /// No tokens are older.
-const ALL_TIME_MS: TimeMs = 4096 * DAY_MS;
+const ALL_TIME: Millis = Millis::from_days(4096);
 
 /// For each label set, its series of each of [`TokenKind::ALL`].
 type Counters = BTreeMap<Labels, [Option<Series>; TokenKind::ALL.len()]>;
@@ -42,8 +42,8 @@ impl Cost {
             tenant: selection.tenant.clone(),
             matchers: selection.matchers.clone(),
             steps: Steps::instant(selection.end),
-            offset: 0,
-            function: SampleFunction::Increase { range_ms: ALL_TIME_MS },
+            offset: Millis::ZERO,
+            function: SampleFunction::Increase { range: ALL_TIME },
             aggregation: None,
             only_complete: false,
         };
@@ -64,8 +64,9 @@ impl Cost {
                     continue;
                 }
                 let mut rises = priced_rises(counters, *kind);
-                for (end_ms, rise) in &mut rises {
-                    *rise = rise.max(0.0) * self.weight(&prices, *kind, end_ms - 1).unwrap_or(0.0);
+                for (end, rise) in &mut rises {
+                    *rise = rise.max(0.0)
+                        * self.weight(&prices, *kind, *end - Millis::ONE).unwrap_or(0.0);
                 }
                 let values = values_up_to(*total, main, rises);
                 result.samples.series.push(Series { labels, values, ..main.clone() });
@@ -77,24 +78,24 @@ impl Cost {
 }
 
 /// The tokens that are paid at the price of a kind, by the ends of their windows.
-fn priced_rises(counters: &[Option<Series>], priced: TokenKind) -> BTreeMap<TimeMs, f64> {
+fn priced_rises(counters: &[Option<Series>], priced: TokenKind) -> BTreeMap<Timestamp, f64> {
     let mut rises = BTreeMap::new();
     for (kind, sign) in parts_of(priced) {
         let Some(series) = &counters[kind as usize] else { continue };
         let samples = series.times.iter().zip(&series.values).filter(|(_, of)| !is_stale(**of));
-        for ((_, before), (end_ms, after)) in samples.clone().zip(samples.skip(1)) {
-            *rises.entry(*end_ms).or_default() += sign * (after - before);
+        for ((_, before), (end, after)) in samples.clone().zip(samples.skip(1)) {
+            *rises.entry(*end).or_default() += sign * (after - before);
         }
     }
     rises
 }
 
 /// The values, at the times of `main`, of a counter that has these rises and ends at `total`.
-fn values_up_to(total: f64, main: &Series, rises: BTreeMap<TimeMs, f64>) -> Vec<f64> {
+fn values_up_to(total: f64, main: &Series, rises: BTreeMap<Timestamp, f64>) -> Vec<f64> {
     let mut value = (total - rises.values().sum::<f64>()).max(0.0);
     let mut rises = rises.into_iter().peekable();
-    let sample = |(time_ms, tokens): (&TimeMs, &f64)| {
-        while let Some((_, rise)) = rises.next_if(|(end_ms, _)| end_ms <= time_ms) {
+    let sample = |(time, tokens): (&Timestamp, &f64)| {
+        while let Some((_, rise)) = rises.next_if(|(end, _)| end <= time) {
             value += rise;
         }
         if is_stale(*tokens) { *tokens } else { value }

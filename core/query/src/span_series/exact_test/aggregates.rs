@@ -6,7 +6,7 @@ use tributary_model::{DeltaSet, Family, Group, Labels, METRIC_NAME, Naming, Tena
 
 use super::{
     DAY_S, HOUR_S, HalfElsewhere, World, ask, ask_engine, assert_close, floats, group,
-    like_prometheus, merged, spans, steps, time_ms, time_range, values,
+    like_prometheus, merged, spans, steps, time_at, time_range, values,
 };
 use crate::report::tests::recording;
 
@@ -34,7 +34,7 @@ fn with_wrong_aggregate(member: &Group, ends_s: &[i64]) -> DeltaSet {
 async fn world(members: &[Group], ends_s: &[i64]) -> World {
     let content = merged(members.iter().map(|member| with_wrong_aggregate(member, ends_s)));
     let mut world = World::new().await;
-    world.ship_unchanged(1, content, time_ms(10 * DAY_S)).await;
+    world.ship_unchanged(1, content, time_at(10 * DAY_S)).await;
     world
 }
 
@@ -103,7 +103,7 @@ async fn label_that_is_also_a_dimension_is_read_from_label_sets_on_those_days() 
     let mut world = world(&[member("cart")], &[60, 5 * DAY_S + 60]).await;
     let elsewhere =
         Group { dimensions: Labels::from_pairs([("region", "ap")]), ..group("ads", "show") };
-    world.ship_unchanged(1, with_wrong_aggregate(&elsewhere, &[60]), time_ms(10 * DAY_S)).await;
+    world.ship_unchanged(1, with_wrong_aggregate(&elsewhere, &[60]), time_at(10 * DAY_S)).await;
     world.compact().await;
     let source = world.source();
     let query = "sum by (region) (increase($calls_total[1m]))";
@@ -117,7 +117,7 @@ async fn delete_sends_only_its_services_and_its_period_to_the_label_sets() {
     let ends_s = Vec::from_iter((1..=12).map(|hour| hour * HOUR_S));
     let other = Group { span_name: "other".into(), ..member("cart") };
     let mut world = world(&[member("ads"), member("cart")], &ends_s).await;
-    world.ship(1, spans(&other, [(6 * HOUR_S, 1000)]), time_ms(10 * DAY_S)).await;
+    world.ship(1, spans(&other, [(6 * HOUR_S, 1000)]), time_at(10 * DAY_S)).await;
     let range = time_range(Some((6 * HOUR_S - 60, 6 * HOUR_S + 60)));
     world.delete(1, r#"{span_name="other"}"#, range).await;
     let source = world.source();
@@ -165,10 +165,10 @@ async fn with_stored_series(member: &Group, more: &[(&str, &str)]) -> World {
     }
     let mut content = with_wrong_aggregate(member, &[60]);
     for (time_s, value) in [(5, 100.0), (55, 105.0)] {
-        content.tenant(&tenant).sample(&tenant, labels.clone(), time_ms(time_s), value);
+        content.tenant(&tenant).sample(&tenant, labels.clone(), time_at(time_s), value);
     }
     let mut world = World::new().await;
-    world.ship_unchanged(1, content, time_ms(10 * DAY_S)).await;
+    world.ship_unchanged(1, content, time_at(10 * DAY_S)).await;
     world
 }
 

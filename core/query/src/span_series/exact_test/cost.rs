@@ -8,7 +8,7 @@ use tributary_model::{
 };
 
 use super::{
-    HOUR_S, HalfElsewhere, World, ask, assert_close, deltas, floats, merged, spans, steps, time_ms,
+    HOUR_S, HalfElsewhere, World, ask, assert_close, deltas, floats, merged, spans, steps, time_at,
     values,
 };
 use crate::span_series::{Options, SpanSeries};
@@ -29,7 +29,7 @@ fn tokens(model: &str) -> DeltaSet {
         let sum = Amount::from_whole(count).0 * u128::from(SPAN_WEIGHT);
         let delta = Delta { count: SPAN_WEIGHT, spans: 1, sum, ..Delta::default() };
         let windows =
-            (10..=END_S).step_by(10).map(|end_s| (WindowEnd(time_ms(end_s)), delta.clone()));
+            (10..=END_S).step_by(10).map(|end_s| (WindowEnd::at(time_at(end_s)), delta.clone()));
         deltas(&Layout::default(), group(kind.family(), model), windows.collect())
     }))
 }
@@ -38,7 +38,7 @@ fn tokens(model: &str) -> DeltaSet {
 fn price(model: &str, from_s: Option<i64>, factor: f64) -> ModelPrice {
     ModelPrice {
         model: model.into(),
-        from: from_s.map(|time_s| Date(time_ms(time_s))),
+        from: from_s.map(|time_s| Date(time_at(time_s))),
         input: 2.0 * factor,
         cache_read: Some(0.5 * factor),
         cache_write: Some(3.0 * factor),

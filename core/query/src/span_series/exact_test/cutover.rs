@@ -4,10 +4,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use tributary_model::{Cutover, DeltaSet, Group, MetricViews, SpanKind, Tenant};
+use tributary_time::Millis;
 
 use super::samples::stored;
 use super::{
-    HOUR_S, HalfElsewhere, World, ask, floats, group, matrix, merged, spans, steps, time_ms, values,
+    HOUR_S, HalfElsewhere, World, ask, floats, group, matrix, merged, spans, steps, time_at, values,
 };
 use crate::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SpanSource,
@@ -196,7 +197,7 @@ async fn a_set_time_hides_the_spans_of_a_rollout_and_a_query_warns_without_it() 
     let others = format!("sum(rate({CALLS}{{service_name!='cart'}}[5m]))");
     assert_eq!(ask(&by_default, &others, steps(3000, 3000, 1)).await.warnings, [""; 0]);
 
-    let at_time = source(&world, Cutover::At(time_ms(SWITCH_S)));
+    let at_time = source(&world, Cutover::At(time_at(SWITCH_S)));
     for source in [&at_time, &HalfElsewhere::without_losses(&at_time)] {
         assert_all_near(
             &values(source, &query, across_the_seam()).await,
@@ -212,12 +213,12 @@ async fn a_set_time_hides_the_spans_of_a_rollout_and_a_query_warns_without_it() 
 #[tokio::test(start_paused = true)]
 async fn a_first_span_is_noticed_at_once() {
     let mut world = World::with(old_calls("cart", 1.0), SWITCH_S).await;
-    let clock = Arc::new(tributary_runtime::testing::ManualClock::at_ms(time_ms(SWITCH_S + 200)));
+    let clock = Arc::new(tributary_runtime::testing::ManualClock::at(time_at(SWITCH_S + 200)));
     let source = SpanSeries { clock, ..source(&world, Cutover::FirstSpan) };
     let query = "sum(rate($calls_total[5m]))";
     let now = steps(SWITCH_S + 200, SWITCH_S + 200, 1);
     assert_all_near(&values(&source, query, now).await, now, 1.0, "before");
-    world.ship(1, requests("cart", SWITCH_S..SWITCH_S + 200), time_ms(SWITCH_S + 200)).await;
+    world.ship(1, requests("cart", SWITCH_S..SWITCH_S + 200), time_at(SWITCH_S + 200)).await;
     assert_all_near(&values(&source, query, now).await, now, 1.0, "after");
 }
 
@@ -269,8 +270,8 @@ async fn the_web_ui_includes_the_old_time_and_says_so() {
         tenant: Tenant::default(),
         matchers: parse_selector("llm_traces_span_metrics_latency_bucket").unwrap(),
         steps: steps(END_S, END_S, 1),
-        offset: 0,
-        function: SampleFunction::Increase { range_ms: 6_000_000 },
+        offset: Millis::ZERO,
+        function: SampleFunction::Increase { range: Millis::from_mins(100) },
         aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping }),
         only_complete: false,
     };
@@ -287,7 +288,7 @@ async fn the_web_ui_includes_the_old_time_and_says_so() {
 
     // No step has two old samples.
     let steps = steps(HOUR_S - 900, HOUR_S + 900, 10);
-    let function = SampleFunction::Increase { range_ms: 10_000 };
+    let function = SampleFunction::Increase { range: Millis::from_secs(10) };
     let request = AggregateRequest { steps, function, ..request };
     let found = WithOldSeries(&source).fine_histograms(&request, true).await.unwrap();
     assert_all_near(&found.series[0].calls, steps, 10.0, "short steps");

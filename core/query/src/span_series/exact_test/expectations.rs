@@ -28,9 +28,12 @@ async fn offsets_and_subqueries_do_not_dip_at_the_present() {
 #[tokio::test(start_paused = true)]
 async fn counter_has_the_value_of_the_last_hour_where_only_hours_are_left() {
     let world = World::with(steady("cart", -6 * HOUR_S + 10, 0), DAY_S).await;
-    let [raw_ms, minutes_ms] = [time_ms(0); 2];
+    let midnight = time_at(0);
     world
-        .set_retention("default", RetentionCutoffs { raw_ms, minutes_ms, ..Default::default() })
+        .set_retention(
+            "default",
+            RetentionCutoffs { raw: midnight, minutes: midnight, ..Default::default() },
+        )
         .await;
     let source = world.source();
     let half_past = steps(-3 * HOUR_S + 1800, -3 * HOUR_S + 1800, 1);

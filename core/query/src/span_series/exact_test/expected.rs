@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use tributary_model::{Labels, METRIC_NAME, Naming};
 use tributary_oracle::{BOUNDS_MS, Covered, quantile_bounds_ns};
 use tributary_store::Matcher;
+use tributary_time::Timestamp;
 
 use super::history::Outcome;
 use super::question::{Measure, Operator, Question};
-use super::{MIDNIGHT_MS, is_close, matrix};
+use super::{MIDNIGHT, is_close, matrix};
 use crate::{QueryResult, Steps, parse_selector};
 
 /// The spans that a range covers, each as its duration in nanoseconds and its weight.
@@ -30,23 +31,23 @@ pub(super) fn difference(
 ) -> Option<String> {
     let mut expected = points(outcome, question, steps);
     for series in matrix(answer) {
-        for (step_ms, found) in &series.points {
-            let wanted = expected.remove(&(series.labels.clone(), *step_ms));
+        for (time, found) in &series.points {
+            let wanted = expected.remove(&(series.labels.clone(), *time));
             if !wanted.is_some_and(|wanted| wanted.allows(*found)) {
-                let at_ms = step_ms - MIDNIGHT_MS;
+                let at_ms = (*time - MIDNIGHT).as_ms();
                 return Some(format!("{} at {at_ms} ms is {found}, not {wanted:?}", series.labels));
             }
         }
     }
-    let ((labels, step_ms), wanted) = expected.pop_first()?;
-    Some(format!("{labels} at {} ms is missing, not {wanted:?}", step_ms - MIDNIGHT_MS))
+    let ((labels, time), wanted) = expected.pop_first()?;
+    Some(format!("{labels} at {} ms is missing, not {wanted:?}", (time - MIDNIGHT).as_ms()))
 }
 
 fn points(
     outcome: &Outcome,
     question: &Question,
     steps: Steps,
-) -> BTreeMap<(Labels, i64), Expected> {
+) -> BTreeMap<(Labels, Timestamp), Expected> {
     let mut matchers = parse_selector(&format!("metric{{{}}}", question.matchers)).expect("valid");
     matchers.retain(|matcher| matcher.name() != METRIC_NAME);
     let mut members = BTreeMap::<_, Vec<Spans<'_>>>::new();
@@ -60,24 +61,25 @@ fn points(
             Operator::SumWithout => !question.by.contains(&label),
             _ => question.by.contains(&label),
         });
-        for step_ms in steps.iter() {
-            let end_ms = question.end_ms(steps, step_ms, outcome.timeline.complete_to_ms);
+        let complete_to = Timestamp::from_ms(outcome.timeline.complete_to_ms);
+        for time in steps.iter() {
+            let end = question.end(steps, time, complete_to);
             let range_ms = question.times.range_s * 1000;
-            if let Some(spans) = counter.range(&outcome.timeline, end_ms, range_ms) {
-                members.entry((labels.clone(), step_ms)).or_default().push(spans);
+            if let Some(spans) = counter.range(&outcome.timeline, end.as_ms(), range_ms) {
+                members.entry((labels.clone(), time)).or_default().push(spans);
             }
         }
     }
     let mut points = BTreeMap::new();
-    for ((mut labels, step_ms), members) in members {
+    for ((mut labels, time), members) in members {
         if question.measure != Measure::Buckets {
-            points.insert((labels, step_ms), value(question, &members, u64::MAX));
+            points.insert((labels, time), value(question, &members, u64::MAX));
             continue;
         }
         let finite = BOUNDS_MS.map(|ms| (ms.to_string(), ms * 1_000_000));
         for (le, bound_ns) in finite.into_iter().chain([("+Inf".to_owned(), u64::MAX)]) {
             labels.set("le", le);
-            points.insert((labels.clone(), step_ms), value(question, &members, bound_ns));
+            points.insert((labels.clone(), time), value(question, &members, bound_ns));
         }
     }
     points

@@ -13,8 +13,9 @@ use tributary_model::{
 };
 use tributary_oracle::{Counter, Timeline};
 use tributary_store::{Matcher, RetentionCutoffs};
+use tributary_time::{Millis, Timestamp};
 
-use super::{DAY_S, HOUR_S, World, deltas, merged, time_ms, time_range};
+use super::{DAY_S, HOUR_S, World, deltas, merged, time_at, time_range};
 use crate::parse_selector;
 use crate::span_series::{Options, SpanSeries};
 
@@ -190,7 +191,7 @@ fn members() -> impl Strategy<Value = Member> {
 
 impl History {
     pub(super) async fn apply(&self) -> Outcome {
-        let complete_to_ms = time_ms(self.complete_to_s);
+        let complete_to_ms = time_at(self.complete_to_s).as_ms();
         let mut outcome = Outcome {
             world: World::with(Default::default(), self.complete_to_s).await,
             timeline: Timeline {
@@ -229,20 +230,20 @@ impl Outcome {
     }
 
     async fn send(&mut self, member: &Member, layout: &Layout, weight: u64, runs: &[Run]) {
-        let width_ms = i64::from(layout.window_ms());
+        let width = layout.window_width();
         let of_run = |run: Run| (0..run.spans).map(move |nth| run.first_s + nth * run.distance_s);
         let times_s = runs.iter().copied().flat_map(of_run).chain([DAY_BEFORE_S, MUCH_LATER_S]);
         let groups = member.groups();
         let mut windows = BTreeMap::<_, Delta>::new();
         for time_s in times_s {
-            let end_ms = time_ms(time_s).div_euclid(width_ms) * width_ms;
+            let end = time_at(time_s).floor(width);
             let duration = (time_s * time_s / 7) as usize % DURATIONS_MS.len();
             let duration_ns = DURATIONS_MS[duration] * 1_000_000;
-            let delta = windows.entry(WindowEnd(end_ms)).or_default();
+            let delta = windows.entry(WindowEnd::at(end)).or_default();
             delta.observe_weighted(layout, duration_ns, weight);
             for group in &groups {
                 let counter = self.counters.entry(group.clone()).or_default();
-                counter.add(width_ms, end_ms, (duration_ns, weight));
+                counter.add(width.as_ms(), end.as_ms(), (duration_ns, weight));
             }
         }
         let of_group = |group: Group| {
@@ -253,7 +254,7 @@ impl Outcome {
             deltas(layout, group, windows)
         };
         let content = merged(groups.into_iter().map(of_group));
-        self.world.ship(1, content, self.timeline.complete_to_ms).await;
+        self.world.ship(1, content, Timestamp::from_ms(self.timeline.complete_to_ms)).await;
     }
 
     async fn delete(&mut self, id: u128, selector: &str, range_s: Option<(i64, i64)>) {
@@ -262,13 +263,13 @@ impl Outcome {
         let matchers = parse_selector(selector).expect("valid");
         for (group, counter) in &mut self.counters {
             if Matcher::all_match(&matchers, &Naming::default().labels(group)) {
-                counter.delete(&self.timeline, range.from_ms, range.to_ms);
+                counter.delete(&self.timeline, range.from.as_ms(), range.to.as_ms());
             }
         }
     }
 
     async fn cut_at_midnight(&mut self, by_hour: bool, expires: bool) {
-        let cutoff_ms = |is_reached: bool| time_ms(if is_reached { 0 } else { -2 * DAY_S });
+        let cutoff_ms = |is_reached: bool| time_at(if is_reached { 0 } else { -2 * DAY_S }).as_ms();
         let timeline = &mut self.timeline;
         let is_done = timeline.hours_until_ms >= cutoff_ms(by_hour);
         if is_done && !expires {
@@ -278,9 +279,9 @@ impl Outcome {
         timeline.hours_until_ms = timeline.hours_until_ms.max(cutoff_ms(by_hour));
         timeline.expired_until_ms = cutoff_ms(expires);
         let cutoffs = RetentionCutoffs {
-            raw_ms: timeline.minutes_until_ms,
-            minutes_ms: timeline.hours_until_ms,
-            hours_ms: timeline.expired_until_ms,
+            raw: Timestamp::from_ms(timeline.minutes_until_ms),
+            minutes: Timestamp::from_ms(timeline.hours_until_ms),
+            hours: Timestamp::from_ms(timeline.expired_until_ms),
             ..RetentionCutoffs::default()
         };
         self.world.set_retention("default", cutoffs).await;
@@ -325,7 +326,8 @@ impl Member {
 
 /// The default layout, one with other bounds, and one that also has wider windows.
 fn layouts() -> [Layout; 3] {
-    let with_other_bounds =
-        |width_ms| Layout::new(width_ms, vec![5_000_000, 10_000_000]).expect("ascends");
-    [Layout::default(), with_other_bounds(10_000), with_other_bounds(20_000)]
+    let with_other_bounds = |width_s| {
+        Layout::new(Millis::from_secs(width_s), vec![5_000_000, 10_000_000]).expect("ascends")
+    };
+    [Layout::default(), with_other_bounds(10), with_other_bounds(20)]
 }

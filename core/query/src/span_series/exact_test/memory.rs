@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tributary_memory::{CountedQuery, CountingAllocator, queries_bytes};
 use tributary_model::{Labels, METRIC_NAME, Tenant};
 
-use super::{HOUR_S, World, ask_engine, group, merged, spans, steps, time_ms, values};
+use super::{HOUR_S, World, ask_engine, group, merged, spans, steps, time_at, values};
 use crate::span_series::Options;
 use crate::{Engine, MemoryCheck};
 
@@ -96,7 +96,7 @@ async fn rate_of_stored_samples_needs_no_memory_for_fine_buckets() {
     let mut content = spans(&group("cart", "pay"), [(10, 3)]);
     for time_s in [0, 10] {
         let labels = Labels::from_pairs([(METRIC_NAME, "scraped_total")]);
-        content.tenant(&tenant).sample(&tenant, labels, time_ms(time_s), 1.0);
+        content.tenant(&tenant).sample(&tenant, labels, time_at(time_s), 1.0);
     }
     // The fine buckets of 20,000 steps would take 15 MB.
     let memory =

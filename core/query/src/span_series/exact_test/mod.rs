@@ -28,24 +28,25 @@ use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, Wind
 use tributary_proto::ShardId;
 use tributary_runtime::testing::ManualClock;
 use tributary_store::{DeleteId, DeleteRequest, RetentionCutoffs, SetRetention, TimeRange};
+use tributary_time::{Millis, Timestamp};
 
 use super::{HalfElsewhere, T, World};
 use crate::span_series::{Options, SpanSeries};
 use crate::{Engine, Params, QueryResult, RangeSeries, Steps, Value, parse_selector};
 
 /// Midnight, at which retention may cut. Tests give their times in seconds after it.
-const MIDNIGHT_MS: i64 = T + 16 * 3_600_000;
+const MIDNIGHT: Timestamp = T.saturating_add(Millis::from_hours(16));
 const HOUR_S: i64 = 3600;
 const DAY_S: i64 = 24 * HOUR_S;
 /// What `$` stands for in the queries of these tests.
 const PREFIX: &str = "llm_traces_span_metrics_";
 
-fn time_ms(seconds: i64) -> i64 {
-    MIDNIGHT_MS + seconds * 1000
+fn time_at(seconds: i64) -> Timestamp {
+    MIDNIGHT + Millis::from_secs(seconds)
 }
 
 fn steps(start_s: i64, end_s: i64, step_s: i64) -> Steps {
-    Steps { start: time_ms(start_s), end: time_ms(end_s), step: step_s * 1000 }
+    Steps { start: time_at(start_s), end: time_at(end_s), step: Millis::from_secs(step_s) }
 }
 
 fn group(service: &str, span_name: &str) -> Group {
@@ -58,7 +59,7 @@ fn spans(group: &Group, spans: impl IntoIterator<Item = (i64, u64)>) -> DeltaSet
     let layout = Layout::default();
     let mut windows = BTreeMap::<_, Delta>::new();
     for (end_s, duration_ms) in spans {
-        let delta = windows.entry(WindowEnd(time_ms(end_s))).or_default();
+        let delta = windows.entry(WindowEnd::at(time_at(end_s))).or_default();
         delta.observe(&layout, duration_ms * 1_000_000);
     }
     deltas(&layout, group.clone(), windows)
@@ -81,8 +82,8 @@ fn merged(parts: impl IntoIterator<Item = DeltaSet>) -> DeltaSet {
 /// The range of a delete. Without seconds, it is all time.
 fn time_range(seconds: Option<(i64, i64)>) -> TimeRange {
     match seconds {
-        Some((from_s, to_s)) => TimeRange { from_ms: time_ms(from_s), to_ms: time_ms(to_s) },
-        None => TimeRange { from_ms: i64::MIN, to_ms: i64::MAX },
+        Some((from_s, to_s)) => TimeRange { from: time_at(from_s), to: time_at(to_s) },
+        None => TimeRange::ALL,
     }
 }
 
@@ -90,7 +91,7 @@ impl World {
     /// A store that has these deltas with their aggregates, and is complete up to a time.
     async fn with(content: DeltaSet, complete_to_s: i64) -> Self {
         let mut world = World::new().await;
-        world.ship(1, content, time_ms(complete_to_s)).await;
+        world.ship(1, content, time_at(complete_to_s)).await;
         world
     }
 
@@ -127,7 +128,7 @@ impl World {
     }
 
     fn source_with(&self, options: Options) -> SpanSeries {
-        let clock = Arc::new(ManualClock::at_ms(time_ms(100 * DAY_S)));
+        let clock = Arc::new(ManualClock::at(time_at(100 * DAY_S)));
         SpanSeries::new(self.store.clone(), options, clock)
     }
 }

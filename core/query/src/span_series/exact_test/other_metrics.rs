@@ -7,7 +7,7 @@ use tributary_model::{
 
 use super::{
     DAY_S, HalfElsewhere, World, ask, assert_close, deltas, group, matrix, merged, spans, steps,
-    time_ms, values,
+    time_at, values,
 };
 use crate::span_series::Options;
 
@@ -29,7 +29,7 @@ fn export(labels: &[(&str, &str)], end_s: i64, part: HistogramPart) -> DeltaSet 
     }
     let dimensions = Labels::from_pairs(labels.iter().copied());
     let group = Group { family: Family::Otlp, dimensions, ..Group::default() };
-    deltas(&layout, group, [(WindowEnd(time_ms(end_s)), delta)].into())
+    deltas(&layout, group, [(WindowEnd::at(time_at(end_s)), delta)].into())
 }
 
 /// The exports of a counter that rises by 10 a second, once a minute for half an hour.
@@ -89,7 +89,7 @@ async fn stored_samples_of_the_same_selector_keep_the_semantics_of_prometheus() 
         let labels = Labels::from_pairs([(METRIC_NAME, name), ("instance", "scraped")]);
         // The increase of 5 in 50 s is extrapolated to 6 in a minute.
         for (time_s, value) in [(545, 100.0), (595, 105.0)] {
-            content.tenant(&tenant).sample(&tenant, labels.clone(), time_ms(time_s), value);
+            content.tenant(&tenant).sample(&tenant, labels.clone(), time_at(time_s), value);
         }
     }
     let source = World::with(content, 1800).await.source();
@@ -118,9 +118,9 @@ async fn samples_with_the_name_of_a_span_metric_count_as_soon_as_they_are_stored
     let labels = Labels::from_pairs([(METRIC_NAME, "llm_traces_span_metrics_calls_total")]);
     let mut imported = DeltaSet::default();
     for (time_s, value) in [(545, 100.0), (595, 105.0)] {
-        imported.tenant(&tenant).sample(&tenant, labels.clone(), time_ms(time_s), value);
+        imported.tenant(&tenant).sample(&tenant, labels.clone(), time_at(time_s), value);
     }
-    world.ship(1, imported, time_ms(1800)).await;
+    world.ship(1, imported, time_at(1800)).await;
     assert_close(&values(&source, query, steps(600, 600, 1)).await, &[7.0]);
 }
 
@@ -171,7 +171,7 @@ async fn sum_of_a_counter_and_a_histogram_has_a_warning_in_place_of_a_value() {
         let at = steps(300, 600, 300);
         let answer = ask(&source, "sum(increase(work[1m]))", at).await;
         let [series] = matrix(&answer) else { panic!("{answer:?}") };
-        assert_eq!(series.points, [(time_ms(300), 600.0)]);
+        assert_eq!(series.points, [(time_at(300), 600.0)]);
         assert!(series.histograms.is_empty(), "{answer:?}");
         let mixed = "PromQL warning: encountered a mix of histograms and floats for aggregation";
         assert_eq!(answer.warnings, [mixed]);

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::history::{History, daily_histories, long_histories, short_histories};
 use super::question::{Question, daily_questions, dashboard_times, questions, short_times};
-use super::{HalfElsewhere, MIDNIGHT_MS, ask, ask_engine, expected, like_prometheus, matrix};
+use super::{HalfElsewhere, MIDNIGHT, ask, ask_engine, expected, like_prometheus, matrix};
 use crate::{Engine, Optimization, Options, QueryResult};
 
 proptest! {
@@ -137,8 +137,8 @@ fn difference(
     let [found, wanted] = [answer, reference].map(|answer| {
         let mut points = Vec::new();
         for series in matrix(answer) {
-            for (step_ms, value) in &series.points {
-                points.push((series.labels.to_string(), step_ms - MIDNIGHT_MS, *value));
+            for (time, value) in &series.points {
+                points.push((series.labels.to_string(), (*time - MIDNIGHT).as_ms(), *value));
             }
         }
         points

@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use tributary_model::Family;
 use tributary_oracle::MAX_HOLD_MS;
+use tributary_time::{Millis, Timestamp};
 
 use super::{DAY_S, HOUR_S, steps};
 use crate::Steps;
@@ -205,10 +206,10 @@ impl Question {
     }
 
     /// The time at which the range of a step ends.
-    pub(super) fn end_ms(&self, steps: Steps, step_ms: i64, complete_to_ms: i64) -> i64 {
-        let time_ms = if self.times.is_fixed { steps.start } else { step_ms };
-        let time_ms = if self.times.offset_s > 0 { time_ms.min(complete_to_ms) } else { time_ms };
-        time_ms - self.times.offset_s * 1000
+    pub(super) fn end(&self, steps: Steps, time: Timestamp, complete_to: Timestamp) -> Timestamp {
+        let time = if self.times.is_fixed { steps.start } else { time };
+        let time = if self.times.offset_s > 0 { time.min(complete_to) } else { time };
+        time - Millis::from_secs(self.times.offset_s)
     }
 
     fn query_with(&self, matcher: &str) -> String {

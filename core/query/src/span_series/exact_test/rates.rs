@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use tributary_model::{Delta, Layout, Tenant, WindowEnd};
 use tributary_store::{RetentionCutoffs, TimeRange, WindowRequest, WindowVisitor};
+use tributary_time::Timestamp;
 
 use super::{
     DAY_S, HOUR_S, HalfElsewhere, World, ask, ask_engine, assert_close, floats, group,
-    like_prometheus, matrix, merged, spans, steps, time_ms, time_range, values,
+    like_prometheus, matrix, merged, spans, steps, time_at, time_range, values,
 };
 use crate::span_series::Options;
-use crate::steps::{MAX_TIME_MS, Steps};
+use crate::steps::{MAX_DISTANCE, Steps};
 
 /// A store with one span in every window of some minutes.
 async fn steady(from_s: i64, to_s: i64) -> World {
@@ -61,8 +62,8 @@ async fn range_shorter_than_a_window_or_a_rollup_gets_its_share_and_an_info() {
     let whole = ask(&source, "increase($calls_total[10s])", at).await;
     assert_eq!((floats(&whole), whole.infos), (vec![1.0], Vec::new()));
 
-    let midnight = time_ms(0);
-    let cutoffs = RetentionCutoffs { raw_ms: midnight, minutes_ms: midnight, ..Default::default() };
+    let midnight = time_at(0);
+    let cutoffs = RetentionCutoffs { raw: midnight, minutes: midnight, ..Default::default() };
     world.set_retention("default", cutoffs).await;
     let query = "sum(increase($calls_total[5m]))";
     let of_rollup = ask(&source, query, steps(-1800, -1800, 1)).await;
@@ -73,8 +74,8 @@ async fn range_shorter_than_a_window_or_a_rollup_gets_its_share_and_an_info() {
 #[tokio::test(start_paused = true)]
 async fn last_rollup_has_samples_for_its_width_although_the_idle_time_is_shorter() {
     let world = World::with(spans(&group("cart", "pay"), [(-30, 3)]), 2 * HOUR_S).await;
-    let midnight = time_ms(0);
-    let cutoffs = RetentionCutoffs { raw_ms: midnight, minutes_ms: midnight, ..Default::default() };
+    let midnight = time_at(0);
+    let cutoffs = RetentionCutoffs { raw: midnight, minutes: midnight, ..Default::default() };
     world.set_retention("default", cutoffs).await;
     let source = world.source_with(Options { idle: Duration::from_secs(60), ..Options::default() });
     let query = "sum(increase($calls_total[1m]))";
@@ -122,11 +123,13 @@ async fn increases_of_days_add_up_over_months() {
 async fn extreme_times_ranges_and_offsets_do_not_overflow() {
     let world = steady(0, 600).await;
     world
-        .delete(1, r#"{span_name="pay"}"#, TimeRange { from_ms: i64::MIN, to_ms: time_ms(100) })
+        .delete(1, r#"{span_name="pay"}"#, TimeRange { from: Timestamp::MIN, to: time_at(100) })
         .await;
     world.compact().await;
     let source = world.source();
-    let ends_of_time = Steps { start: -MAX_TIME_MS, end: MAX_TIME_MS, step: 2 * MAX_TIME_MS };
+    let earliest = Timestamp::EPOCH - MAX_DISTANCE;
+    let latest = Timestamp::EPOCH + MAX_DISTANCE;
+    let ends_of_time = Steps { start: earliest, end: latest, step: latest - earliest };
     for source in [HalfElsewhere::of(&source), source] {
         let all = values(&source, "sum(increase($calls_total[3000y]))", steps(600, 600, 1)).await;
         assert_eq!(all, [50.0]);
@@ -136,7 +139,7 @@ async fn extreme_times_ranges_and_offsets_do_not_overflow() {
             "sum($calls_total offset -3000y)",
             "histogram_quantile(0.5, rate($latency_bucket[3000y]))",
         ] {
-            for at in [ends_of_time, Steps::instant(-MAX_TIME_MS), Steps::instant(MAX_TIME_MS)] {
+            for at in [ends_of_time, Steps::instant(earliest), Steps::instant(latest)] {
                 assert!(values(&source, query, at).await.is_empty(), "{query} at {at:?}");
             }
         }
@@ -163,17 +166,17 @@ async fn hourly_steps_read_summaries_with_all_late_spans() {
     let ends_s = (10..=DAY_S).step_by(10).chain([2 * DAY_S]);
     let mut world = World::with(spans(&cart, ends_s.map(|end_s| (end_s, 3))), 2 * DAY_S).await;
     world.compact().await;
-    world.ship(1, spans(&cart, [(HOUR_S + 1000, 3)]), time_ms(2 * DAY_S)).await;
+    world.ship(1, spans(&cart, [(HOUR_S + 1000, 3)]), time_at(2 * DAY_S)).await;
     world.compact().await;
 
-    let cuts_ms = Vec::from_iter((0..=24).map(|hour| time_ms(hour * HOUR_S)));
+    let cuts = Vec::from_iter((0..=24).map(|hour| time_at(hour * HOUR_S)));
     let request = WindowRequest {
         range: time_range(Some((0, DAY_S))),
         sums: true,
         buckets: true,
-        values_after_ms: time_ms(0),
+        values_after: time_at(0),
         counters: false,
-        cuts_ms: Some(&cuts_ms),
+        cuts: Some(&cuts),
     };
     let tenant = Tenant::default();
     let mut passed = CallCounter(0);

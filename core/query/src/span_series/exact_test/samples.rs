@@ -10,7 +10,7 @@ use tributary_model::{
 
 use super::properties::{config, run};
 use super::{
-    HOUR_S, HalfElsewhere, World, ask, assert_close, group, merged, spans, steps, time_ms, values,
+    HOUR_S, HalfElsewhere, World, ask, assert_close, group, merged, spans, steps, time_at, values,
 };
 use crate::span_series::{Options, SpanSeries};
 use crate::{Engine, Optimization, Params, Steps};
@@ -22,7 +22,7 @@ pub(super) fn stored(
 ) -> DeltaSet {
     let tenant = Tenant::default();
     let labels = Labels::from_pairs(labels.iter().copied());
-    let points = samples.into_iter().map(|(time_s, value)| (time_ms(time_s), value)).collect();
+    let points = samples.into_iter().map(|(time_s, value)| (time_at(time_s), value)).collect();
     let mut content = DeltaSet::default();
     let id = SeriesId::from_labels(&tenant, &labels);
     content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tributary_model::StatusCode;
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::Millis;
 
 use super::*;
 use crate::source::{AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction};
@@ -45,12 +46,12 @@ fn sharing(source: SpanSeries) -> SpanSeries {
         tenant: Tenant::default(),
         matchers: vec![Matcher::new("span_kind", MatchOp::NotEqual, "x").expect("valid")],
         steps: steps(NOW_S, NOW_S, 1),
-        offset: 0,
-        function: SampleFunction::Increase { range_ms: 0 },
+        offset: Millis::ZERO,
+        function: SampleFunction::Increase { range: Millis::ZERO },
         aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping: by }),
         only_complete: true,
     };
-    source.sharing_ranges(request, RANGES_S.map(|seconds| seconds * 1000).into())
+    source.sharing_ranges(request, RANGES_S.map(Millis::from_secs).into())
 }
 
 /// Compares the answers of both sources, and returns how often the sharing one has opened the shards.

@@ -6,7 +6,7 @@ use tributary_model::{Cutover, Group, Labels, MetricNames, MetricViews, Tenant};
 use tributary_store::{DeleteId, DeleteRequest, ListingSubject};
 
 use super::{
-    HalfElsewhere, World, ask, group, matrix, merged, spans, steps, time_ms, time_range, values,
+    HalfElsewhere, World, ask, group, matrix, merged, spans, steps, time_at, time_range, values,
 };
 use crate::parse_selector;
 use crate::source::{LabelsRequest, Selection, SeriesSource};
@@ -33,7 +33,7 @@ fn source(world: &World, names: MetricNames) -> SpanSeries {
 async fn listed(source: &SpanSeries, selector: &str, label: &str) -> Vec<String> {
     let matchers = parse_selector(selector).unwrap();
     let selection =
-        Selection { tenant: Tenant::default(), matchers, start: time_ms(0), end: time_ms(300) };
+        Selection { tenant: Tenant::default(), matchers, start: time_at(0), end: time_at(300) };
     let subject = ListingSubject::Values(label.into());
     source
         .labels(&LabelsRequest { selection, subject, limit: 100 })

@@ -6,23 +6,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tributary_model::{Cutover, Tenant};
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 
 use super::recent::Recent;
 use super::{any_of, name_matcher};
 use crate::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Selection, SourceError,
-    TimeMs,
 };
 use crate::span_series::SpanSeries;
-use crate::span_series::boundaries::{Boundaries, HOUR_MS};
+use crate::span_series::boundaries::Boundaries;
 use crate::span_series::nodes::{Wanted, with_retries};
 use crate::steps::Steps;
 
 /// The usual width of a window.
-const WINDOW_MS: TimeMs = 10_000;
+const WINDOW: Millis = Millis::from_secs(10);
 /// The lengths of the steps of a search. Each is a multiple of the next.
-const STEPS_MS: [TimeMs; 5] = [32 * DAY_MS, DAY_MS, HOUR_MS, 60_000, WINDOW_MS];
+const STEP_LENGTHS: [Millis; 5] =
+    [Millis::from_days(32), Millis::DAY, Millis::HOUR, Millis::MINUTE, WINDOW];
 /// The number of the longest steps that are searched, which is eleven years.
 const LONGEST_STEPS: i64 = 128;
 /// Late data can move a first span back. The older it is, the rarer that is, so a result is kept for
@@ -38,14 +38,14 @@ pub(super) type FirstSpans = Recent<(Tenant, String), Option<Period>>;
 /// The step of a search in which a first span lies.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Period {
-    start_ms: TimeMs,
-    /// An index into [`STEPS_MS`].
+    start: Timestamp,
+    /// An index into [`STEP_LENGTHS`].
     level: usize,
 }
 
 impl Period {
-    fn end_ms(self) -> TimeMs {
-        self.start_ms + STEPS_MS[self.level]
+    fn end(self) -> Timestamp {
+        self.start + STEP_LENGTHS[self.level]
     }
 }
 
@@ -57,13 +57,13 @@ impl SpanSeries {
         cutover: Cutover,
         services: BTreeSet<&'a str>,
         selection: &Selection,
-    ) -> Result<BTreeMap<&'a str, TimeMs>, SourceError> {
+    ) -> Result<BTreeMap<&'a str, Timestamp>, SourceError> {
         let tenant = &selection.tenant;
         let mut found = BTreeMap::new();
         let mut unknown = Vec::new();
         let mut without_spans = Vec::new();
         let is_earlier =
-            |known: &Option<Period>| known.is_some_and(|period| period.end_ms() <= selection.start);
+            |known: &Option<Period>| known.is_some_and(|period| period.end() <= selection.start);
         for service in services.iter().copied() {
             let key = (tenant.clone(), service.to_owned());
             match self.history.first_spans.get_if_fresh_or(&key, is_earlier) {
@@ -72,10 +72,11 @@ impl SpanSeries {
                 None => unknown.push(service),
             }
         }
-        let now_ms = self.clock.now_ms();
+        let now = self.clock.now();
         let ending_now = |level: usize, steps: i64| {
-            let start_ms = (now_ms / STEPS_MS[level] + 1 - steps).max(0) * STEPS_MS[level];
-            (Period { start_ms, level }, now_ms)
+            let step = STEP_LENGTHS[level];
+            let start = (now.floor(step) - (steps - 1) * step).max(Timestamp::EPOCH);
+            (Period { start, level }, now)
         };
         found.extend(self.search(tenant, &unknown, ending_now(0, LONGEST_STEPS)).await?);
         for service in unknown.into_iter().filter(|service| !found.contains_key(service)) {
@@ -86,24 +87,27 @@ impl SpanSeries {
         found.extend(self.search(tenant, &without_spans, ending_now(2, 2)).await?);
 
         let boundaries = self.boundaries(selection).await?;
-        for (level, step_ms) in STEPS_MS.into_iter().enumerate().skip(1) {
+        for (level, step) in STEP_LENGTHS.into_iter().enumerate().skip(1) {
             let mut by_period = BTreeMap::<Period, Vec<&str>>::new();
             for (service, period) in found.iter().filter(|(_, of)| of.level == level - 1) {
                 by_period.entry(*period).or_default().push(service);
             }
             for (period, services) in by_period {
-                let start_ms = period.start_ms;
-                let end_ms = period.end_ms();
-                let matters = start_ms <= selection.end && selection.start < end_ms;
-                if matters && boundaries.width_at(end_ms) <= step_ms.max(boundaries.window_ms) {
-                    let steps = (Period { start_ms, level }, end_ms);
+                let start = period.start;
+                let end = period.end();
+                let matters = start <= selection.end && selection.start < end;
+                if matters && boundaries.width_at(end) <= step.max(boundaries.window) {
+                    let steps = (Period { start, level }, end);
                     found.extend(self.search(tenant, &services, steps).await?);
                 }
             }
         }
-        let earliest_ms = if let Cutover::At(time_ms) = cutover { time_ms } else { TimeMs::MIN };
-        let time = |period: &Period| boundaries.at_or_before(period.start_ms.max(earliest_ms));
-        Ok(services.into_iter().map(|of| (of, found.get(of).map_or(TimeMs::MAX, time))).collect())
+        let earliest = if let Cutover::At(time) = cutover { time } else { Timestamp::MIN };
+        let time = |period: &Period| boundaries.at_or_before(period.start.max(earliest));
+        Ok(services
+            .into_iter()
+            .map(|of| (of, found.get(of).map_or(Timestamp::MAX, time)))
+            .collect())
     }
 
     /// Where the windows of a selection's tenant end.
@@ -114,28 +118,27 @@ impl SpanSeries {
         let shards = with_retries(|| Box::pin(self.open_shards(selection, Wanted::Deltas))).await?;
         let layouts =
             shards.views.iter().flat_map(|of| of.layouts_with_last_use(&selection.tenant));
-        let latest = layouts.max_by_key(|(used_ms, _)| *used_ms);
-        let window_ms = latest.map_or(WINDOW_MS, |(_, layout)| layout.window_ms().into());
-        Ok(Boundaries { window_ms, cutoffs: shards.cutoffs(selection) })
+        let latest = layouts.max_by_key(|(used_at, _)| *used_at);
+        let window = latest.map_or(WINDOW, |(_, layout)| layout.window_width());
+        Ok(Boundaries { window, cutoffs: shards.cutoffs(selection) })
     }
 
-    /// Searches the steps from `first` to the one that has `end_ms`, and remembers what it finds.
+    /// Searches the steps from `first` to the one that has `end`, and remembers what it finds.
     async fn search<'a>(
         &self,
         tenant: &Tenant,
         services: &[&'a str],
-        (first, end_ms): (Period, TimeMs),
+        (first, end): (Period, Timestamp),
     ) -> Result<Vec<(&'a str, Period)>, SourceError> {
-        let step = STEPS_MS[first.level];
-        let steps = Steps { start: first.start_ms + step, end: end_ms + step - 1, step };
+        let step = STEP_LENGTHS[first.level];
+        let steps = Steps { start: first.start + step, end: end + step - Millis::ONE, step };
         let steps = Steps { end: steps.end.max(steps.start), ..steps };
         let mut found = Vec::new();
         for (service, calls) in self.calls_by_service(tenant, services, steps).await? {
             let Some(index) = calls.iter().position(|calls| *calls > 0.0) else { continue };
-            let period = Period { start_ms: steps.at(index) - step, ..first };
-            let age_ms = (self.clock.now_ms() - steps.at(index)).max(0);
-            let lifetime =
-                Duration::from_millis(age_ms as u64 / 10).clamp(LIFETIMES[0], LIFETIMES[1]);
+            let period = Period { start: steps.at(index) - step, ..first };
+            let age = self.clock.now() - steps.at(index);
+            let lifetime = (age / 10).to_duration().clamp(LIFETIMES[0], LIFETIMES[1]);
             let key = (tenant.clone(), service.into());
             self.history.first_spans.put(key, Some(period), service.len(), lifetime);
             found.push((service, period));
@@ -162,8 +165,8 @@ impl SpanSeries {
             tenant: tenant.clone(),
             matchers,
             steps,
-            offset: 0,
-            function: SampleFunction::Increase { range_ms: steps.step },
+            offset: Millis::ZERO,
+            function: SampleFunction::Increase { range: steps.step },
             aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping }),
             only_complete: false,
         };

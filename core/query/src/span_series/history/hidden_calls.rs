@@ -6,24 +6,24 @@ use std::time::Duration;
 
 use tributary_model::{Metric, MetricViews, Tenant};
 use tributary_store::Matcher;
+use tributary_time::{Millis, Timestamp};
 
 use super::increases::Counters;
 use super::old_metrics::{OldMetrics, OldService};
 use super::recent::Recent;
 use super::unnamed;
-use crate::source::{MAX_HOLD_MS, Selection, SourceError, TimeMs};
+use crate::source::{MAX_HOLD, Selection, SourceError};
 use crate::span_series::SpanSeries;
 use crate::steps::Steps;
 
 /// The calls are compared in so long a period at the end of a query.
-const PERIOD_MS: TimeMs = 600_000;
-const MINUTE_MS: TimeMs = 60_000;
+const PERIOD: Millis = Millis::from_mins(10);
 /// The old calls have to exceed the spans by this factor and this number. A Collector's counters rise
 /// once a minute, so they can be a tenth off in the period.
 const CLEARLY_MORE: (f64, f64) = (1.25, 20.0);
 
 /// By tenant, the end of the period and the matchers on the service.
-pub(super) type HiddenCalls = Recent<(Tenant, TimeMs, String), Option<String>>;
+pub(super) type HiddenCalls = Recent<(Tenant, Timestamp, String), Option<String>>;
 
 impl SpanSeries {
     pub(super) async fn warning_of_hidden_calls(
@@ -33,13 +33,14 @@ impl SpanSeries {
         on_service: &[&Matcher],
         selection: &Selection,
     ) -> Result<Option<String>, SourceError> {
-        let end = selection.end.min(self.clock.now_ms() - MAX_HOLD_MS) / MINUTE_MS * MINUTE_MS;
+        let end = selection.end.min(self.clock.now() - MAX_HOLD);
+        let end = end - (end - Timestamp::EPOCH) % Millis::MINUTE;
         let matchers = Vec::from_iter(on_service.iter().map(ToString::to_string)).join(",");
         let key = (selection.tenant.clone(), end, matchers);
         if let Some(known) = self.history.hidden_calls.get(&key) {
             return Ok(known);
         }
-        let period = Selection { start: end - PERIOD_MS, end, ..selection.clone() };
+        let period = Selection { start: end - PERIOD, end, ..selection.clone() };
         let lacking = Box::pin(self.services_that_lack_calls(views, old, on_service, &period));
         let warning = warning(&lacking.await?);
         let bytes = key.2.len() + warning.as_ref().map_or(0, String::len);
@@ -62,13 +63,13 @@ impl SpanSeries {
         let cutovers = self.cutovers(views.cutover, names, period).await?;
         let hidden = selected.filter(|of| cutovers[of.name()] <= period.start);
         let services = &Vec::from_iter(hidden);
-        let steps = Steps { step: PERIOD_MS, ..Steps::instant(period.end) };
+        let steps = Steps { step: PERIOD, ..Steps::instant(period.end) };
         let mut old_calls = BTreeMap::<String, f64>::new();
         for metric in old.with_content(Metric::Calls, "") {
             let kept = Some(Vec::new());
             let counters =
                 Counters { tenant, name: &metric.name, services, matchers: Vec::new(), kept };
-            let rows = self.with_naming(unnamed()).increases(&counters, (steps, PERIOD_MS)).await?;
+            let rows = self.with_naming(unnamed()).increases(&counters, (steps, PERIOD)).await?;
             for (labels, calls) in rows.0 {
                 let Some(service) = OldService::of(&labels) else { continue };
                 let most = old_calls.entry(service.name().into()).or_default();

@@ -2,6 +2,7 @@
 
 use tributary_model::{Labels, Tenant};
 use tributary_store::Matcher;
+use tributary_time::Millis;
 
 use super::name_matcher;
 use super::old_metrics::OldService;
@@ -9,7 +10,7 @@ use crate::annotations::Annotations;
 use crate::eval::{KeyOf, SelectorRanges, increases, prepare};
 use crate::plan::RangeFunction;
 use crate::scan::{ScanOptions, ScanRequest};
-use crate::source::{AggregateOp, Aggregation, Grouping, SourceError, TimeMs};
+use crate::source::{AggregateOp, Aggregation, Grouping, SourceError};
 use crate::span_series::SpanSeries;
 use crate::span_series::rows::Rows;
 use crate::steps::Steps;
@@ -30,7 +31,7 @@ impl SpanSeries {
     pub(super) async fn increases(
         &self,
         counters: &Counters<'_>,
-        (steps, range_ms): (Steps, TimeMs),
+        (steps, range): (Steps, Millis),
     ) -> Result<Rows, SourceError> {
         let mut rows = Rows::default();
         for (service_label, mut matchers) in OldService::selectors(counters.services) {
@@ -46,8 +47,8 @@ impl SpanSeries {
                 tenant: counters.tenant.clone(),
                 matchers,
                 steps,
-                offset: 0,
-                range_ms,
+                offset: Millis::ZERO,
+                range,
                 function: Some(RangeFunction::Increase),
                 aggregation: grouping
                     .clone()
@@ -66,9 +67,9 @@ impl SpanSeries {
             let samples = prepare(result.samples.series, true, &mut Annotations::default());
             let ranges = SelectorRanges {
                 steps,
-                offset: 0,
+                offset: Millis::ZERO,
                 at: None,
-                length: range_ms,
+                length: range,
                 cutoffs: result.cutoffs,
             };
             for series in samples.map_err(|error| SourceError::Store(error.to_string()))? {

@@ -26,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::{Cutover, Family, METRIC_NAME, Metric, MetricViews, NESTED, Naming};
 use tributary_store::{MatchOp, Matcher, MetricSelector};
+use tributary_time::{Millis, Timestamp};
 
 use self::cutovers::FirstSpans;
 use self::hidden_calls::HiddenCalls;
@@ -33,11 +34,11 @@ use self::old_metrics::{KnownOldMetrics, OldMetric, OldService};
 pub use self::span_source::WithOldSeries;
 use super::SpanSeries;
 use super::sums::exact_name;
-use crate::source::{Selection, SourceError, TimeMs};
+use crate::source::{Selection, SourceError};
 
 /// A range across the cutover takes the old rate from so long a period, unless it is shorter itself.
 /// That has several samples at all usual intervals of flushes and scrapes.
-const RATE_PERIOD_MS: TimeMs = 300_000;
+const RATE_PERIOD: Millis = Millis::from_mins(5);
 
 /// What recent queries have found out.
 #[derive(Default)]
@@ -67,11 +68,11 @@ pub(super) struct History {
     old_metrics: Vec<OldMetric>,
     /// The selected services whose old series count in the selection, each with its cutover. That is
     /// the greatest time for a service without spans.
-    cutovers: BTreeMap<OldService, TimeMs>,
+    cutovers: BTreeMap<OldService, Timestamp>,
     /// Whether there is nothing to join or to convert, as for a tenant that only stores the span
     /// metrics of another system.
     is_only_stored: bool,
-    /// Whether a range that is shorter than [`RATE_PERIOD_MS`] gets its share of that period's
+    /// Whether a range that is shorter than [`RATE_PERIOD`] gets its share of that period's
     /// increase. In PromQL it has no value unless it has two samples.
     fills_short_ranges: bool,
     warnings: Vec<String>,
@@ -126,11 +127,12 @@ impl SpanSeries {
         let ordinary = self.with_naming(unnamed());
         if !has_cutover {
             // A name stays with the stored series that have it, also for the days without any.
-            let always = Selection { start: 0, end: self.clock.now_ms(), ..selection.clone() };
+            let always =
+                Selection { start: Timestamp::EPOCH, end: self.clock.now(), ..selection.clone() };
             let is_stored = self.old_metrics(views, &always).await?.has(name);
             return Ok(Route::Direct(if is_stored { ordinary } else { source }));
         }
-        let start = selection.start.saturating_sub(RATE_PERIOD_MS);
+        let start = selection.start.saturating_sub(RATE_PERIOD);
         let selection = Selection { start, ..selection.clone() };
         let found = self.old_metrics(views, &selection).await?;
         let old_metrics = found.with_content(metric, name);
@@ -166,10 +168,10 @@ impl SpanSeries {
     }
 
     /// The time before which spans do not count.
-    pub(super) fn first_counted_ms(&self) -> Option<TimeMs> {
+    pub(super) fn first_counted(&self) -> Option<Timestamp> {
         match self.cutover {
-            Cutover::At(time_ms) => Some(time_ms),
-            Cutover::Disabled | Cutover::FirstSpan => self.tokens_since_ms,
+            Cutover::At(time) => Some(time),
+            Cutover::Disabled | Cutover::FirstSpan => self.tokens_since,
         }
     }
 }

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use tributary_model::{
     Family, JOB, Labels, METRIC_NAME, Metric, MetricViews, NESTED, Naming, SpanKind, Tenant,
 };
-use tributary_runtime::DAY_MS;
 use tributary_store::{ListingSubject, MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
 
 use super::recent::Recent;
 use super::{History, any_of, name_matcher, unnamed};
@@ -64,7 +64,8 @@ impl SpanSeries {
         views: &MetricViews,
         selection: &Selection,
     ) -> Result<Arc<OldMetrics>, SourceError> {
-        let key = (selection.tenant.clone(), selection.start / DAY_MS, selection.end / DAY_MS);
+        let day = |time: Timestamp| (time - Timestamp::EPOCH) / Millis::DAY;
+        let key = (selection.tenant.clone(), day(selection.start), day(selection.end));
         if let Some(known) = self.history.old_metrics.get(&key) {
             return Ok(known);
         }

@@ -15,16 +15,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::{Labels, METRIC_NAME, Metric};
+use tributary_time::{Millis, Timestamp};
 
 use super::buckets::with_bounds;
 use super::increases::Counters;
 use super::old_metrics::{OldMetric, OldService};
-use super::{History, RATE_PERIOD_MS};
+use super::{History, RATE_PERIOD};
 use crate::eval::Samples;
 use crate::scan::{Output, ScanRequest, ScanResult, Stage};
 use crate::source::{
     AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, SampleFunction,
-    SourceError, TimeMs,
+    SourceError,
 };
 use crate::span_series::nodes::{Wanted, with_retries};
 use crate::span_series::requested_series::RequestedSeries;
@@ -37,7 +38,7 @@ use crate::steps::Steps;
 const MAX_PERIODS: i64 = 64;
 /// A Collector's counters rise once a minute, so Prometheus's increase over five minutes is 84 % or
 /// 105 % of the truth if it scrapes every 15 s. The average at these four distances is right.
-const PHASE_MS: TimeMs = 15_000;
+const PHASE: Millis = Millis::from_secs(15);
 const PHASES: usize = 4;
 
 impl History {
@@ -122,13 +123,13 @@ impl History {
     pub(super) async fn old_rates(
         &self,
         request: &AggregateRequest,
-        held_at: Option<TimeMs>,
+        held_at: Option<Timestamp>,
     ) -> Result<Rows, SourceError> {
         let AggregateRequest { steps, offset, function, .. } = *request;
         let steps = Steps { start: steps.start - offset, end: steps.end - offset, ..steps };
-        let range_ms = function.range_ms();
+        let range = function.range();
         let per_second = matches!(function, SampleFunction::Rate { .. });
-        let divisor = if per_second { range_ms as f64 / 1000.0 } else { 1.0 };
+        let divisor = if per_second { range.as_secs_f64() } else { 1.0 };
         let ends = self.ends_of_ranges(steps, request.only_complete, held_at).await?;
         let kept = summed_by(request).map(|labels| Vec::from_iter(self.labels_for(labels)));
         let mut all = Rows::default();
@@ -136,7 +137,7 @@ impl History {
         let mut taken = BTreeSet::<(String, usize)>::new();
         for old in &self.old_metrics {
             let mut taken_now = BTreeSet::new();
-            let rows = self.increases_to_cutovers(old, &kept, (steps, range_ms), &ends).await?;
+            let rows = self.increases_to_cutovers(old, &kept, (steps, range), &ends).await?;
             for (labels, mut values) in rows.0 {
                 let Some(service) = OldService::of(&labels) else { continue };
                 let Some(labels) = self.converted(old, labels) else { continue };
@@ -163,13 +164,13 @@ impl History {
         &self,
         steps: Steps,
         only_complete: bool,
-        held_at: Option<TimeMs>,
-    ) -> Result<Vec<TimeMs>, SourceError> {
+        held_at: Option<Timestamp>,
+    ) -> Result<Vec<Timestamp>, SourceError> {
         let shards =
             with_retries(|| Box::pin(self.spans.open_shards(&self.selection, Wanted::Anything)))
                 .await?;
         let complete_to =
-            shards.complete_to.unwrap_or(TimeMs::MIN).min(held_at.unwrap_or(TimeMs::MAX));
+            shards.complete_to.unwrap_or(Timestamp::MIN).min(held_at.unwrap_or(Timestamp::MAX));
         let complete_to = only_complete.then_some(complete_to);
         let boundaries = self.spans.boundaries(&self.selection).await?;
         Ok(steps
@@ -183,8 +184,8 @@ impl History {
         &self,
         old: &OldMetric,
         kept: &Option<Vec<String>>,
-        (steps, range_ms): (Steps, TimeMs),
-        ends: &[TimeMs],
+        (steps, range): (Steps, Millis),
+        ends: &[Timestamp],
     ) -> Result<Rows, SourceError> {
         let read = async |services: &[&OldService], ranges| {
             let counters = Counters {
@@ -203,52 +204,51 @@ impl History {
         if let Some(latest) = before.clone().map(|(_, cutover)| *cutover).max() {
             let services = Vec::from_iter(before.map(|(service, _)| service));
             let earlier = Steps { end: steps.end.min(latest), ..steps };
-            let rows = if self.fills_short_ranges && range_ms < RATE_PERIOD_MS {
-                let start = earlier.start - (PHASES as i64 - 1) * PHASE_MS;
-                let phases = Steps { start, end: earlier.end, step: PHASE_MS };
-                let mut rows = read(&services, (phases, RATE_PERIOD_MS)).await?;
-                rows.0.values_mut().for_each(|row| *row = shares(row, earlier, range_ms));
+            let rows = if self.fills_short_ranges && range < RATE_PERIOD {
+                let start = earlier.start - (PHASES as i64 - 1) * PHASE;
+                let phases = Steps { start, end: earlier.end, step: PHASE };
+                let mut rows = read(&services, (phases, RATE_PERIOD)).await?;
+                rows.0.values_mut().for_each(|row| *row = shares(row, earlier, range));
                 rows
             } else {
-                read(&services, (earlier, range_ms)).await?
+                read(&services, (earlier, range)).await?
             };
             for (labels, mut values) in rows.0 {
-                let cutover = cutover_of(&labels).unwrap_or(TimeMs::MIN);
+                let cutover = cutover_of(&labels).unwrap_or(Timestamp::MIN);
                 values.truncate(steps.iter().take_while(|time| *time <= cutover).count());
                 values.resize(ends.len(), None);
                 all.add(labels, values);
             }
         }
 
-        let mut by_cutover = BTreeMap::<TimeMs, Vec<&OldService>>::new();
+        let mut by_cutover = BTreeMap::<Timestamp, Vec<&OldService>>::new();
         for (service, cutover) in self.cutovers.iter().filter(|(_, time)| **time < steps.last()) {
             by_cutover.entry(*cutover).or_default().push(service);
         }
-        let period_ms = if self.fills_short_ranges || range_ms >= RATE_PERIOD_MS {
-            RATE_PERIOD_MS.max(range_ms / MAX_PERIODS)
+        let period = if self.fills_short_ranges || range >= RATE_PERIOD {
+            RATE_PERIOD.max(range / MAX_PERIODS)
         } else {
-            range_ms.max(PHASES as i64 * PHASE_MS)
+            range.max(PHASES as i64 * PHASE)
         };
         for (cutover, services) in by_cutover {
             // How much of each range lies before the cutover.
             let lengths = steps.iter().zip(ends).map(|(time, end)| {
-                if time > cutover { (cutover - (end - range_ms)).min(range_ms) } else { 0 }
+                if time > cutover { (cutover - (*end - range)).min(range) } else { Millis::ZERO }
             });
             let lengths = Vec::from_iter(lengths);
-            let Some(longest) = lengths.iter().max().filter(|length| **length > 0) else {
+            let Some(longest) = lengths.iter().max().filter(|length| **length > Millis::ZERO)
+            else {
                 continue;
             };
-            let (step, phases) =
-                if period_ms <= RATE_PERIOD_MS { (PHASE_MS, PHASES) } else { (period_ms, 1) };
+            let (step, phases) = if period <= RATE_PERIOD { (PHASE, PHASES) } else { (period, 1) };
             let start =
-                cutover - (longest - 1) / period_ms * period_ms - (phases as i64 - 1) * step;
+                cutover - (*longest - Millis::ONE) / period * period - (phases as i64 - 1) * step;
             let times = Steps { start, end: cutover, step };
-            for (labels, increases) in read(&services, (times, period_ms)).await?.0 {
-                let periods = increases.chunks((period_ms / step) as usize);
-                let increases = Vec::from_iter(periods.map(|period| average(&period[..phases])));
+            for (labels, increases) in read(&services, (times, period)).await?.0 {
+                let periods = increases.chunks((period / step) as usize);
+                let increases = Vec::from_iter(periods.map(|parts| average(&parts[..phases])));
                 if cutover_of(&labels) == Some(cutover) {
-                    let parts =
-                        lengths.iter().map(|length| last_part(&increases, period_ms, *length));
+                    let parts = lengths.iter().map(|length| last_part(&increases, period, *length));
                     all.add(labels, parts.collect());
                 }
             }
@@ -280,18 +280,19 @@ fn average(increases: &[Option<f64>]) -> Option<f64> {
 
 /// The increase in a short range before each step. `increases` are those of whole periods, at each
 /// phase from three before the first step on.
-fn shares(increases: &[Option<f64>], steps: Steps, range_ms: TimeMs) -> Vec<Option<f64>> {
-    let share = |time: TimeMs| {
-        let phases = &increases[((time - steps.start) / PHASE_MS) as usize..][..PHASES];
-        Some(average(phases)? * range_ms as f64 / RATE_PERIOD_MS as f64)
+fn shares(increases: &[Option<f64>], steps: Steps, range: Millis) -> Vec<Option<f64>> {
+    let share = |time: Timestamp| {
+        let phases = &increases[((time - steps.start) / PHASE) as usize..][..PHASES];
+        Some(average(phases)? * range.as_ms() as f64 / RATE_PERIOD.as_ms() as f64)
     };
     steps.iter().map(share).collect()
 }
 
-/// The increase in the last `length_ms` of some periods.
-fn last_part(increases: &[Option<f64>], period_ms: TimeMs, length_ms: TimeMs) -> Option<f64> {
-    let lengths = (0..).map(|periods| length_ms - periods * period_ms).take_while(|left| *left > 0);
-    let shares = lengths.map(|left| left.min(period_ms) as f64 / period_ms as f64);
+/// The increase in the last `length` of some periods.
+fn last_part(increases: &[Option<f64>], period: Millis, length: Millis) -> Option<f64> {
+    let lengths =
+        (0..).map(|periods| length - period * periods).take_while(|left| *left > Millis::ZERO);
+    let shares = lengths.map(|left| left.min(period).as_ms() as f64 / period.as_ms() as f64);
     let parts = increases.iter().rev().zip(shares);
     parts.filter_map(|(increase, share)| Some((*increase)? * share)).reduce(|a, b| a + b)
 }

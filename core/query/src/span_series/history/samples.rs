@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::{Cutover, Family, METRIC_NAME, SampleValue};
+use tributary_time::Timestamp;
 
 use super::old_metrics::{OldMetric, OldService};
 use super::{History, name_matcher};
 use crate::eval::is_stale;
-use crate::source::{Selection, Series, SeriesSet, SourceError, TimeMs};
+use crate::source::{Selection, Series, SeriesSet, SourceError};
 use crate::span_series::SpanSeries;
 use crate::span_series::requested_series::RequestedSeries;
 use crate::span_series::service_graph::LE;
@@ -35,7 +36,7 @@ impl History {
         let mut ends = self.cutovers.clone();
         let mut old_series = Vec::new();
         for old in &self.old_metrics {
-            let mut starts = BTreeMap::<String, TimeMs>::new();
+            let mut starts = BTreeMap::<String, Timestamp>::new();
             for mut series in self.read_old(old, selection, &ends).await? {
                 let Some(service) = OldService::of(&series.labels) else { continue };
                 let Some(end) = ends.get(&service) else { continue };
@@ -51,7 +52,7 @@ impl History {
                 }
             }
             for (service, end) in &mut ends {
-                *end = (*end).min(starts.get(service.name()).copied().unwrap_or(TimeMs::MAX));
+                *end = (*end).min(starts.get(service.name()).copied().unwrap_or(Timestamp::MAX));
             }
         }
         if !old_series.is_empty() {
@@ -65,7 +66,7 @@ impl History {
         &self,
         old: &OldMetric,
         selection: &Selection,
-        ends: &BTreeMap<OldService, TimeMs>,
+        ends: &BTreeMap<OldService, Timestamp>,
     ) -> Result<Vec<Series>, SourceError> {
         let needed = ends.iter().filter(|(_, end)| **end > selection.start);
         let end = needed.clone().map(|(_, end)| *end).max().unwrap_or_default().min(selection.end);
@@ -102,8 +103,8 @@ impl SpanSeries {
             let is_of_spans =
                 || self.options.naming.parse(name).is_some_and(|of| of.0 == Family::Spans);
             if series.complete_to.is_some() {
-                if let Some(first_ms) = self.first_counted_ms().filter(|_| is_of_spans()) {
-                    let first = series.times.partition_point(|time| *time < first_ms);
+                if let Some(counted) = self.first_counted().filter(|_| is_of_spans()) {
+                    let first = series.times.partition_point(|time| *time < counted);
                     retain_samples(series, first..series.times.len());
                 }
             } else {
@@ -129,11 +130,11 @@ impl SpanSeries {
     }
 }
 
-/// Removes the samples from `end_ms` on, and marks the end of the series.
-fn end_at(series: &mut Series, end_ms: TimeMs, selection: &Selection) {
-    retain_samples(series, 0..series.times.partition_point(|time| *time < end_ms));
-    if !series.times.is_empty() && end_ms <= selection.end {
-        series.times = series.times.iter().copied().chain([end_ms]).collect();
+/// Removes the samples from `end` on, and marks the end of the series.
+fn end_at(series: &mut Series, end: Timestamp, selection: &Selection) {
+    retain_samples(series, 0..series.times.partition_point(|time| *time < end));
+    if !series.times.is_empty() && end <= selection.end {
+        series.times = series.times.iter().copied().chain([end]).collect();
         series.values.push(f64::from_bits(SampleValue::STALE_BITS));
     }
 }

@@ -56,7 +56,7 @@ impl SpanSource for WithOldSeries<'_> {
         for_sums.matchers.retain(|matcher| matcher.name() != METRIC_NAME);
         for_sums.matchers.push(name_matcher(&naming.metric(&Family::Spans, Metric::Sum)));
         let sums = self.old_rows(&for_sums, &mut found.warnings).await?;
-        let layout = Layout::new(Layout::MIN_WINDOW_MS, found.bounds_ns.clone());
+        let layout = Layout::new(Layout::MIN_WINDOW, found.bounds_ns.clone());
         let layout = layout.expect("the bounds were checked");
         let bounds = layout.fine_bounds_ns().iter().map(|ns| *ns as f64 / naming.unit_ns as f64);
         let bounds = bounds.collect();

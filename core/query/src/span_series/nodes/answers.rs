@@ -10,13 +10,14 @@ use tributary_model::{Exemplar, Labels, NativeHistogram, SampleValue, SpanIds};
 use tributary_proto::query::answer::Kind;
 use tributary_proto::{ProducerId, query as proto};
 use tributary_store::{Completeness, RetentionCutoffs};
+use tributary_time::{Millis, Timestamp};
 
 use super::packed_rows::{read_differences, read_row, write_differences, write_row};
 use super::requests::{read_cutoffs, read_delete, write_cutoffs, write_delete};
 use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::native_column::NativeColumn;
 use crate::shared_histogram::SharedHistogram;
-use crate::source::{ExemplarSet, Series, SeriesExemplars, TimeMs};
+use crate::source::{ExemplarSet, Series, SeriesExemplars};
 use crate::span_series::PartOfSeries;
 use crate::span_series::reading::UsedBounds;
 use crate::span_series::sums::{DeletedServices, Findings, NodeSums, PartialSums};
@@ -46,17 +47,20 @@ pub(super) struct ShardState {
 }
 
 pub(super) fn write_open(states: impl Iterator<Item = ShardState>) -> Kind {
-    let watermark = |&(producer, time_ms): &(ProducerId, TimeMs)| proto::Watermark {
+    let watermark = |&(producer, time): &(ProducerId, Timestamp)| proto::Watermark {
         producer: producer.to_bytes().to_vec().into(),
-        time_ms,
+        time_ms: time.as_ms(),
     };
     let shards =
         states.map(|ShardState { completeness, cutoffs, bounds, deletes }| proto::ShardState {
             bounds: bounds
                 .into_iter()
-                .map(|(used_ms, bounds_ns)| proto::UsedBounds { used_ms, bounds_ns })
+                .map(|(used_at, bounds_ns)| proto::UsedBounds {
+                    used_ms: used_at.as_ms(),
+                    bounds_ns,
+                })
                 .collect(),
-            complete_to_ms: completeness.complete_to_ms,
+            complete_to_ms: completeness.complete_to.map(Timestamp::as_ms),
             watermarks: completeness.live.iter().map(watermark).collect(),
             cutoffs: Some(write_cutoffs(cutoffs)),
             deletes: deletes.into_iter().map(write_delete).collect(),
@@ -68,15 +72,20 @@ pub(super) fn read_open(answer: Kind, shards: usize) -> Result<Vec<ShardState>> 
     let Kind::Open(answer) = answer else { return Err(WRONG_KIND) };
     check(answer.shards.len() == shards, "number of shards")?;
     let watermark = |proto::Watermark { producer, time_ms }| {
-        Ok((ProducerId::from_bytes(&producer).ok_or(Bad("producer"))?, time_ms))
+        Ok((ProducerId::from_bytes(&producer).ok_or(Bad("producer"))?, Timestamp::from_ms(time_ms)))
     };
     let state = |state: proto::ShardState| {
         let live = state.watermarks.into_iter().map(watermark).collect::<Result<_>>()?;
-        let completeness = Completeness { complete_to_ms: state.complete_to_ms, live };
+        let complete_to = state.complete_to_ms.map(Timestamp::from_ms);
+        let completeness = Completeness { complete_to, live };
         let cutoffs = read_cutoffs(state.cutoffs)?;
         let deletes = state.deletes.into_iter().map(|delete| Ok(read_delete(delete)?));
         let deletes = deletes.collect::<Result<_>>()?;
-        let bounds = state.bounds.into_iter().map(|used| (used.used_ms, used.bounds_ns)).collect();
+        let bounds = state
+            .bounds
+            .into_iter()
+            .map(|used| (Timestamp::from_ms(used.used_ms), used.bounds_ns))
+            .collect();
         Ok(ShardState { completeness, cutoffs, bounds, deletes })
     };
     answer.shards.into_iter().map(state).collect()
@@ -90,13 +99,13 @@ pub(super) fn write_series(part: &PartOfSeries) -> Kind {
             let has_own_times =
                 last_times.replace(times).is_none_or(|last| !Arc::ptr_eq(last, times));
             if has_own_times {
-                write_differences(times.iter().copied(), &mut rows);
+                write_differences(times.iter().map(|time| time.as_ms()), &mut rows);
             }
             write_row(values, &mut rows);
             let own_timestamps = has_own_times.then_some(times.len() as u32);
             proto::Series {
                 own_timestamps,
-                complete_to_ms: *complete_to,
+                complete_to_ms: complete_to.map(Timestamp::as_ms),
                 histograms: write_natives(natives).into(),
             }
         });
@@ -113,11 +122,11 @@ pub(super) fn read_series(answer: Kind, memory: &MemoryCheck) -> Result<PartOfSe
     let labels = read_label_sets(answer.labels, memory)?;
     check(labels.len() == answer.series.len(), "number of label sets")?;
     let mut rows = Reader::new(&answer.rows);
-    let mut times: Arc<[TimeMs]> = Arc::from([]);
+    let mut times: Arc<[Timestamp]> = Arc::from([]);
     let series = answer.series.iter().zip(labels).map(|(series, labels)| {
         if let Some(len) = series.own_timestamps {
             let mut own = Vec::with_capacity(rows.left().min(len as usize));
-            read_differences(&mut rows, len as usize, |time| own.push(time))?;
+            read_differences(&mut rows, len as usize, |ms| own.push(Timestamp::from_ms(ms)))?;
             times = own.into();
         }
         memory.check_more(times.len() * size_of::<f64>())?;
@@ -128,7 +137,7 @@ pub(super) fn read_series(answer: Kind, memory: &MemoryCheck) -> Result<PartOfSe
             times: times.clone(),
             values,
             natives,
-            complete_to: series.complete_to_ms,
+            complete_to: series.complete_to_ms.map(Timestamp::from_ms),
         })
     });
     let series = series.collect::<Result<_>>()?;
@@ -167,16 +176,16 @@ fn read_natives(bytes: &[u8], samples: usize, memory: &MemoryCheck) -> Result<Na
 }
 
 pub(super) fn write_exemplars(set: &ExemplarSet) -> Kind {
-    let exemplar = |&Exemplar { duration_ns, end_ms, ids }: &Exemplar| proto::Exemplar {
+    let exemplar = |&Exemplar { duration_ns, end, ids }: &Exemplar| proto::Exemplar {
         duration_ns,
-        end_ms,
+        end_ms: end.as_ms(),
         trace_id: ids.trace.to_vec().into(),
         span_id: ids.span.to_vec().into(),
     };
     let series = set.series.iter().map(|series| {
         let mut w = Writer::new();
-        for (time_ms, exemplar) in &series.sample_exemplars {
-            w.signed(*time_ms);
+        for (time, exemplar) in &series.sample_exemplars {
+            w.signed(time.as_ms());
             SampleValue::from(exemplar).encode(&mut w);
         }
         let exemplars = series.exemplars.iter().map(exemplar).collect();
@@ -200,7 +209,7 @@ pub(super) fn read_exemplars(answer: Kind, memory: &MemoryCheck) -> Result<Exemp
     let exemplar = |proto::Exemplar { duration_ns, end_ms, trace_id, span_id }| {
         let trace = trace_id[..].try_into().map_err(|_| Bad("trace id"))?;
         let span = span_id[..].try_into().map_err(|_| Bad("span id"))?;
-        Ok(Exemplar { duration_ns, end_ms, ids: SpanIds { trace, span } })
+        Ok(Exemplar { duration_ns, end: Timestamp::from_ms(end_ms), ids: SpanIds { trace, span } })
     };
     let series = answer.series.into_iter().zip(labels).map(|(series, labels)| {
         let exemplars = series.exemplars.into_iter().map(exemplar).collect::<Result<_>>()?;
@@ -208,7 +217,7 @@ pub(super) fn read_exemplars(answer: Kind, memory: &MemoryCheck) -> Result<Exemp
         let mut sample_exemplars = Vec::new();
         while !r.is_empty() {
             sample_exemplars.push((
-                r.signed()?,
+                Timestamp::from_ms(r.signed()?),
                 SampleValue::decode(&mut r)?.exemplar().ok_or(Bad("exemplar"))?,
             ));
         }
@@ -226,8 +235,8 @@ pub(super) fn write_sums(answer: NodeSums) -> Kind {
     Kind::Sums(proto::SumsResponse {
         labels: Some(write_label_sets(outputs.iter().map(|(labels, _)| labels))),
         sums: outputs.into_iter().map(|(_, sums)| sums).collect(),
-        first_sample_ms: findings.first_sample,
-        wider_window_ms: findings.wider_window_ms,
+        first_sample_ms: findings.first_sample.map(Timestamp::as_ms),
+        wider_window_ms: findings.wider_window.map(Millis::as_ms),
         has_other_bounds: findings.has_other_bounds,
     })
 }
@@ -243,8 +252,8 @@ pub(super) fn read_sums(answer: Kind, memory: &MemoryCheck) -> Result<NodeSums> 
     check(labels.len() == answer.sums.len(), "number of label sets")?;
     check(answer.wider_window_ms.is_none_or(|width_ms| width_ms > 0), "width of windows")?;
     let findings = Findings {
-        first_sample: answer.first_sample_ms,
-        wider_window_ms: answer.wider_window_ms,
+        first_sample: answer.first_sample_ms.map(Timestamp::from_ms),
+        wider_window: answer.wider_window_ms.map(Millis::from_ms),
         has_other_bounds: answer.has_other_bounds,
     };
     let outputs = labels.into_iter().zip(answer.sums).collect();

@@ -5,6 +5,7 @@ use prost::Message;
 use tributary_model::{Labels, Naming, Tenant};
 use tributary_proto::query::{self as proto, answer};
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
 
 use super::samples::{read_aggregates, write_aggregates};
 use crate::eval::AggregateRow;
@@ -73,19 +74,23 @@ fn request(op: AggregateOp) -> ShardsRequest {
     let samples = ScanRequest {
         tenant: Tenant::default(),
         matchers: Vec::from_iter(Matcher::new("job", MatchOp::Equal, "node")),
-        steps: Steps { start: 60_000, end: 70_000, step: 10_000 },
-        offset: -5,
-        range_ms: 60_000,
+        steps: Steps {
+            start: Timestamp::from_secs(60),
+            end: Timestamp::from_secs(70),
+            step: Millis::from_secs(10),
+        },
+        offset: Millis::from_ms(-5),
+        range: Millis::MINUTE,
         function: Some(RangeFunction::Rate),
         aggregation: Some(Aggregation { op, grouping: Grouping::By(vec!["job".into()]) }),
         options: Default::default(),
     };
     let reading = Reading {
         naming: Naming::default(),
-        idle_ms: 60_000,
+        idle: Millis::MINUTE,
         complete_to: None,
         held_at: None,
-        first_counted_ms: None,
+        first_counted: None,
         fills_rollups: true,
         bounds_ns: [5].into(),
         only_stored: false,

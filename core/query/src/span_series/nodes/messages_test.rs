@@ -6,6 +6,7 @@ use tributary_model::{
 };
 use tributary_proto::{BootId, EdgeId, ProducerId};
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
 
 use super::answers::*;
 use super::samples::{read_aggregates, write_aggregates};
@@ -19,6 +20,14 @@ use crate::source::{
 use crate::span_series::samples::{PartialAggregates, ShardsRequest};
 use crate::span_series::sums::{Content, Findings, Origin, PartialSums, Target};
 use crate::steps::Steps;
+
+fn at(ms: i64) -> Timestamp {
+    Timestamp::from_ms(ms)
+}
+
+fn ms(ms: i64) -> Millis {
+    Millis::from_ms(ms)
+}
 
 fn sent<M: Message + Default>(message: M) -> M {
     M::decode(&message.encode_to_vec()[..]).unwrap()
@@ -39,19 +48,19 @@ fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> Sums
     let aggregate = AggregateRequest {
         tenant: Tenant::new("shop").unwrap(),
         matchers: ops.map(|op| Matcher::new("a", op, "b|c").unwrap()).into(),
-        steps: Steps { start: -5, end: 100, step: 10 },
-        offset: -7,
+        steps: Steps::from_ms(-5, 100, 10),
+        offset: ms(-7),
         function,
         aggregation,
         only_complete: true,
     };
     let reading = Reading {
-        held_at: Some(-3),
-        first_counted_ms: None,
+        held_at: Some(at(-3)),
+        first_counted: None,
         fills_rollups: true,
         naming: Naming::default(),
-        idle_ms: 60,
-        complete_to: Some(0),
+        idle: ms(60),
+        complete_to: Some(at(0)),
         bounds_ns: [5].into(),
         only_stored: true,
         with_ended_counters: true,
@@ -60,28 +69,31 @@ fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> Sums
         aggregate,
         reading,
         cutoffs: RetentionCutoffs {
-            raw_ms: 2,
-            minutes_ms: 1,
-            hours_ms: -1,
-            exemplars_ms: 3,
-            samples_ms: 4,
+            raw: at(2),
+            minutes: at(1),
+            hours: at(-1),
+            exemplars: at(3),
+            samples: at(4),
         },
         target: Target::OtlpDeltas,
         content: Content::FineBuckets,
-        shorter_ranges_ms: Vec::new(),
+        shorter_ranges: Vec::new(),
         origin: Origin::Aggregates(deletes()),
     }
 }
 
 fn deletes() -> Vec<DeletedServices> {
-    let range = TimeRange { from_ms: TimeMs::MIN, to_ms: 9 };
+    let range = TimeRange { from: Timestamp::MIN, to: at(9) };
     vec![DeletedServices::new(range, vec!["a", ""])]
 }
 
 fn sums() -> NodeSums {
     let outputs = vec![(labels("a"), Bytes::from("sums")), (labels("a"), Bytes::from("more"))];
-    let findings =
-        Findings { first_sample: Some(-3), wider_window_ms: Some(60_000), has_other_bounds: true };
+    let findings = Findings {
+        first_sample: Some(at(-3)),
+        wider_window: Some(Millis::MINUTE),
+        has_other_bounds: true,
+    };
     NodeSums::Sums(PartialSums { outputs, findings })
 }
 
@@ -89,13 +101,13 @@ fn sums() -> NodeSums {
 fn requests_survive_a_round_trip() {
     use AggregateOp::{Avg, Count, Max, Min, Sum};
     let rate = |op, grouping| {
-        aggregate(SampleFunction::Rate { range_ms: 30 }, Some(Aggregation { op, grouping }))
+        aggregate(SampleFunction::Rate { range: ms(30) }, Some(Aggregation { op, grouping }))
     };
     let by = [Sum, Avg, Min, Max, Count].map(|op| rate(op, Grouping::By(Vec::new())));
     for request in by.into_iter().chain([
         rate(Sum, Grouping::Without(vec!["x".into(), "y".into()])),
-        aggregate(SampleFunction::Latest { lookback_ms: 1 }, None),
-        aggregate(SampleFunction::Increase { range_ms: 2 }, None),
+        aggregate(SampleFunction::Latest { lookback: ms(1) }, None),
+        aggregate(SampleFunction::Increase { range: ms(2) }, None),
     ]) {
         let received = SumsRequest::try_from(sent(proto::SumsRequest::from(request.clone())));
         assert_eq!(format!("{:?}", received.unwrap()), format!("{request:?}"));
@@ -106,22 +118,22 @@ fn requests_survive_a_round_trip() {
 fn answers_survive_a_round_trip() {
     let memory = &MemoryCheck::default();
     let producer = ProducerId { edge: EdgeId([3; 16]), boot: BootId([4; 8]) };
-    let live = Arc::from([(producer, TimeMs::MIN)]);
+    let live = Arc::from([(producer, Timestamp::MIN)]);
     let states = vec![ShardState {
-        completeness: Completeness { complete_to_ms: Some(0), live },
+        completeness: Completeness { complete_to: Some(at(0)), live },
         cutoffs: RetentionCutoffs {
-            raw_ms: 2,
-            minutes_ms: 1,
-            hours_ms: -1,
-            exemplars_ms: 3,
-            samples_ms: 4,
+            raw: at(2),
+            minutes: at(1),
+            hours: at(-1),
+            exemplars: at(3),
+            samples: at(4),
         },
-        bounds: vec![(7, vec![5, 6])],
+        bounds: vec![(at(7), vec![5, 6])],
         deletes: deletes(),
     }];
     assert_eq!(read_open(answered(write_open(states.iter().cloned())), 1), Ok(states));
 
-    let times: Arc<[TimeMs]> = Arc::from([-5, 10_000, 20_000]);
+    let times: Arc<[Timestamp]> = Arc::from([-5, 10_000, 20_000].map(at));
     let of = |values| Series {
         labels: labels("a"),
         times: times.clone(),
@@ -132,12 +144,12 @@ fn answers_survive_a_round_trip() {
     let histogram =
         SampleValue::from(&"{{count:1 buckets:[1]}}".parse::<NativeHistogram>().unwrap());
     let series = vec![
-        Series { labels: labels("b"), complete_to: Some(7), ..of(vec![0.0, 1.0, 2.0]) },
+        Series { labels: labels("b"), complete_to: Some(at(7)), ..of(vec![0.0, 1.0, 2.0]) },
         of(vec![0.5, f64::INFINITY, f64::NAN]),
-        Series { times: Arc::from([3]), ..of(vec![-0.0]) },
+        Series { times: Arc::from([at(3)]), ..of(vec![-0.0]) },
         Series::from_points(
             labels("h"),
-            &[(1, 2.0.into()), (2, histogram.clone()), (3, histogram)],
+            &[(at(1), 2.0.into()), (at(2), histogram.clone()), (at(3), histogram)],
             memory,
         )
         .unwrap(),
@@ -148,8 +160,8 @@ fn answers_survive_a_round_trip() {
     assert!(Arc::ptr_eq(&received.series[0].times, &received.series[1].times));
 
     let ids = SpanIds { trace: [1; 16], span: [2; 8] };
-    let exemplars = vec![Exemplar { duration_ns: 7, end_ms: -8, ids }; 2];
-    let sample_exemplars = vec![(9, SampleExemplar { value: 0.5, labels: labels("e") })];
+    let exemplars = vec![Exemplar { duration_ns: 7, end: at(-8), ids }; 2];
+    let sample_exemplars = vec![(at(9), SampleExemplar { value: 0.5, labels: labels("e") })];
     let series =
         vec![SeriesExemplars { labels: labels("a"), exemplars, unit_ns: 1_000, sample_exemplars }];
     let set = ExemplarSet { series, warnings: Vec::new(), infos: vec!["a note".into()] };
@@ -163,7 +175,7 @@ fn answers_survive_a_round_trip() {
 #[test]
 fn invalid_requests_are_refused() {
     let is_refused = |damage: fn(&mut proto::SumsRequest)| {
-        let mut request = aggregate(SampleFunction::Rate { range_ms: 30 }, None).into();
+        let mut request = aggregate(SampleFunction::Rate { range: ms(30) }, None).into();
         damage(&mut request);
         SumsRequest::try_from(request).is_err()
     };
@@ -177,11 +189,12 @@ fn invalid_requests_are_refused() {
 #[test]
 fn shorter_ranges_need_one_step_and_descending_lengths() {
     let is_accepted = |end, shorter_ranges_ms: &[i64]| {
-        let mut request = aggregate(SampleFunction::Rate { range_ms: 300 }, None);
-        request.aggregate.steps = Steps { start: 0, end, step: 10 };
-        request.shorter_ranges_ms = shorter_ranges_ms.into();
+        let mut request = aggregate(SampleFunction::Rate { range: ms(300) }, None);
+        let shorter_ranges: Vec<_> = shorter_ranges_ms.iter().copied().map(ms).collect();
+        request.aggregate.steps = Steps::from_ms(0, end, 10);
+        request.shorter_ranges.clone_from(&shorter_ranges);
         let received = SumsRequest::try_from(proto::SumsRequest::from(request));
-        received.is_ok_and(|request| request.shorter_ranges_ms == shorter_ranges_ms)
+        received.is_ok_and(|request| request.shorter_ranges == shorter_ranges)
     };
     assert!(is_accepted(0, &[20, 10]));
     assert!(!is_accepted(10, &[20, 10]));
@@ -207,7 +220,7 @@ fn invalid_answers_are_refused() {
 
 fn samples_request(function: Option<RangeFunction>) -> ShardsRequest {
     let SumsRequest { aggregate, reading, .. } =
-        aggregate(SampleFunction::Rate { range_ms: 30 }, None);
+        aggregate(SampleFunction::Rate { range: ms(30) }, None);
     let AggregateRequest { tenant, matchers, steps, offset, .. } = aggregate;
     let grouping = Grouping::Without(vec!["x".into()]);
     let aggregation = Some(Aggregation { op: AggregateOp::Avg, grouping });
@@ -217,7 +230,7 @@ fn samples_request(function: Option<RangeFunction>) -> ShardsRequest {
         matchers,
         steps,
         offset,
-        range_ms: 30,
+        range: ms(30),
         function,
         aggregation,
     };

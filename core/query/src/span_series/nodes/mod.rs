@@ -33,6 +33,7 @@ use tributary_proto::link::Levels;
 use tributary_proto::query::{self as proto, answer, request};
 use tributary_proto::{FoundNodes, NodeResponse, OtherNodes, ShardId};
 use tributary_store::{Completeness, RetentionCutoffs, TimeRange, View};
+use tributary_time::{Millis, Timestamp};
 
 use self::answers::{AnswerError, ShardState};
 pub(super) use self::wanted::Wanted;
@@ -41,7 +42,7 @@ use super::reading::{ReadRequest, Reading, present_bounds, used_bounds};
 use super::sums::{DeletedServices, NodeSums, SumsRequest};
 use super::{PartOfSeries, SpanSeries, missing};
 use crate::report::{TARGET, add_other_core};
-use crate::source::{ExemplarSet, Selection, SourceError, TimeMs};
+use crate::source::{ExemplarSet, Selection, SourceError};
 
 /// How often a query starts again when a node is lost.
 const ATTEMPTS: usize = 3;
@@ -55,7 +56,7 @@ pub(super) struct OpenShards {
     pub(super) parts: Vec<NodePart>,
     pub(super) warnings: Vec<String>,
     /// The time up to which the answer is complete. `None` if a shard has no watermark yet.
-    pub(super) complete_to: Option<TimeMs>,
+    pub(super) complete_to: Option<Timestamp>,
     awaited: AwaitedData,
 }
 
@@ -99,7 +100,7 @@ impl OpenShards {
         let own = self.views.iter().chain(self.skipped.first());
         let own = own.map(|view| view.cutoffs(&selection.tenant));
         let others = self.parts.iter().flat_map(|part| &part.states).map(|state| state.cutoffs);
-        own.chain(others).max_by_key(|cutoffs| cutoffs.raw_ms).unwrap_or_default()
+        own.chain(others).max_by_key(|cutoffs| cutoffs.raw).unwrap_or_default()
     }
 }
 
@@ -117,12 +118,12 @@ impl SpanSeries {
         wanted: Wanted,
     ) -> Result<OpenShards, SourceError> {
         (self.options.charge)(&selection.tenant);
-        let now_ms = self.clock.now_ms();
+        let now = self.clock.now();
         let mut not_awaited = (self.options.outside_scope)(&selection.tenant);
         not_awaited.extend((self.options.not_awaited)());
-        let awaited = AwaitedData::new(selection.end, now_ms, not_awaited);
+        let awaited = AwaitedData::new(selection.end, now, not_awaited);
         let mut shards = self.open_shards_for(selection, awaited).await?;
-        let lag = Lag::of(shards.completeness(), selection, now_ms, &self.options);
+        let lag = Lag::of(shards.completeness(), selection, now, &self.options);
         shards.complete_to = lag.complete_to;
         shards.warnings.extend(lag.warnings);
         let is_wanted = wanted.test(selection, &self.options.naming);
@@ -190,7 +191,7 @@ impl SpanSeries {
                 awaited,
             });
         };
-        let deletes = DeletedServices::relevant(selection, self.idle_ms());
+        let deletes = DeletedServices::relevant(selection, self.idle());
         let request = open_request(&selection.tenant, Some(deletes), &awaited);
         let mut parts =
             if self.is_shared { others.share(request.clone()).await } else { Vec::new() };
@@ -285,12 +286,12 @@ impl SpanSeries {
         &self,
         shards: &OpenShards,
         tenant: &Tenant,
-        complete_to: Option<TimeMs>,
+        complete_to: Option<Timestamp>,
     ) -> Reading {
         let bounds_ns = (self.options.bounds_ns)(tenant).unwrap_or_else(|| {
             let states = shards.parts.iter().flat_map(|part| &part.states);
             let others = states.flat_map(|state| &state.bounds);
-            let others = others.map(|(used_ms, bounds)| (*used_ms, &bounds[..]));
+            let others = others.map(|(used_at, bounds)| (*used_at, &bounds[..]));
             let own = shards.views.iter().flat_map(|view| used_bounds(view, tenant));
             present_bounds(own.chain(others))
         });
@@ -304,15 +305,15 @@ impl SpanSeries {
     }
 
     /// For a request to which the values of `le` make no difference.
-    pub(super) fn reading_without_bounds(&self, complete_to: Option<TimeMs>) -> Reading {
+    pub(super) fn reading_without_bounds(&self, complete_to: Option<Timestamp>) -> Reading {
         let naming = self.options.naming.clone();
-        let idle_ms = self.idle_ms();
+        let idle = self.idle();
         Reading {
             naming,
-            idle_ms,
+            idle,
             complete_to,
             held_at: self.held_at,
-            first_counted_ms: self.first_counted_ms(),
+            first_counted: self.first_counted(),
             fills_rollups: false,
             bounds_ns: Default::default(),
             only_stored: false,
@@ -320,8 +321,8 @@ impl SpanSeries {
         }
     }
 
-    fn idle_ms(&self) -> TimeMs {
-        self.options.idle.as_millis() as TimeMs
+    fn idle(&self) -> Millis {
+        Millis::from_duration(self.options.idle)
     }
 
     /// Sends a request to the node of each part, and converts the answers with `read`.
@@ -365,8 +366,8 @@ pub(super) fn open_request(
     encode(request::Kind::Open(proto::OpenRequest {
         tenant: tenant.as_str().to_owned(),
         deletes: deletes.map(requests::write_range),
-        requested_to_ms: awaited.requested_to,
-        overdue_before_ms: Some(awaited.overdue_before),
+        requested_to_ms: awaited.requested_to.as_ms(),
+        overdue_before_ms: Some(awaited.overdue_before.as_ms()),
         not_awaited: awaited.not_awaited.iter().map(|edge| edge.0.to_vec().into()).collect(),
     }))
 }

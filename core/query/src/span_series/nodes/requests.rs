@@ -8,6 +8,7 @@ use tributary_proto::query as proto;
 use tributary_proto::query::sums_request::{self, Function};
 use tributary_proto::query::{aggregation, matcher};
 use tributary_store::{MatchOp, Matcher, RetentionCutoffs, TimeRange};
+use tributary_time::{Millis, Timestamp};
 
 use crate::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Selection,
@@ -15,7 +16,7 @@ use crate::source::{
 use crate::span_series::lag::AwaitedData;
 use crate::span_series::reading::{ReadRequest, Reading};
 use crate::span_series::sums::{Content, DeletedServices, Origin, SumsRequest, Target};
-use crate::steps::{MAX_TIME_MS, Steps};
+use crate::steps::{MAX_DISTANCE, Steps};
 
 /// More steps than any node permits.
 const MAX_STEPS: usize = 1 << 24;
@@ -29,8 +30,8 @@ impl From<ReadRequest> for proto::ReadRequest {
         proto::ReadRequest {
             tenant: request.selection.tenant.as_str().to_owned(),
             matchers: request.selection.matchers.iter().map(write_matcher).collect(),
-            start_ms: request.selection.start,
-            end_ms: request.selection.end,
+            start_ms: request.selection.start.as_ms(),
+            end_ms: request.selection.end.as_ms(),
             naming: Some(proto::Naming {
                 calls,
                 latency,
@@ -41,10 +42,10 @@ impl From<ReadRequest> for proto::ReadRequest {
                 status,
                 has_job,
             }),
-            idle_ms: request.reading.idle_ms,
-            complete_to_ms: request.reading.complete_to,
-            held_at_ms: request.reading.held_at,
-            first_counted_ms: request.reading.first_counted_ms,
+            idle_ms: request.reading.idle.as_ms(),
+            complete_to_ms: request.reading.complete_to.map(Timestamp::as_ms),
+            held_at_ms: request.reading.held_at.map(Timestamp::as_ms),
+            first_counted_ms: request.reading.first_counted.map(Timestamp::as_ms),
             fills_rollups: request.reading.fills_rollups,
             bounds_ns: request.reading.bounds_ns.to_vec(),
             only_stored: request.reading.only_stored,
@@ -61,9 +62,14 @@ impl TryFrom<proto::ReadRequest> for ReadRequest {
             request.naming.filter(|naming| naming.unit_ns > 0).ok_or(Bad("naming"))?;
         let tenant = read_tenant(&request.tenant)?;
         let matchers = request.matchers.into_iter().map(read_matcher).collect::<Result<_, _>>()?;
-        let layout = Layout::new(Layout::MIN_WINDOW_MS, request.bounds_ns).ok_or(Bad("bounds"))?;
+        let layout = Layout::new(Layout::MIN_WINDOW, request.bounds_ns).ok_or(Bad("bounds"))?;
         Ok(ReadRequest {
-            selection: Selection { tenant, matchers, start: request.start_ms, end: request.end_ms },
+            selection: Selection {
+                tenant,
+                matchers,
+                start: Timestamp::from_ms(request.start_ms),
+                end: Timestamp::from_ms(request.end_ms),
+            },
             reading: Reading {
                 naming: Naming {
                     calls,
@@ -75,10 +81,10 @@ impl TryFrom<proto::ReadRequest> for ReadRequest {
                     status,
                     has_job,
                 },
-                idle_ms: request.idle_ms.saturating_abs(),
-                complete_to: request.complete_to_ms,
-                held_at: request.held_at_ms,
-                first_counted_ms: request.first_counted_ms,
+                idle: Millis::from_ms(request.idle_ms).abs(),
+                complete_to: request.complete_to_ms.map(Timestamp::from_ms),
+                held_at: request.held_at_ms.map(Timestamp::from_ms),
+                first_counted: request.first_counted_ms.map(Timestamp::from_ms),
                 fills_rollups: request.fills_rollups,
                 bounds_ns: layout.bounds_ns().into(),
                 only_stored: request.only_stored,
@@ -114,10 +120,10 @@ impl From<SumsRequest> for proto::SumsRequest {
         };
         proto::SumsRequest {
             read: Some(ReadRequest { selection, reading }.into()),
-            step_ms: steps.step,
-            offset_ms: aggregate.offset,
+            step_ms: steps.step.as_ms(),
+            offset_ms: aggregate.offset.as_ms(),
             function: function.into(),
-            range_ms: aggregate.function.range_ms(),
+            range_ms: aggregate.function.range().as_ms(),
             aggregation: aggregate.aggregation.map(write_aggregation),
             only_complete: aggregate.only_complete,
             cutoffs: Some(write_cutoffs(cutoffs)),
@@ -125,7 +131,7 @@ impl From<SumsRequest> for proto::SumsRequest {
             content: content.into(),
             reads_aggregates,
             deletes: deletes.into_iter().map(write_delete).collect(),
-            shorter_ranges_ms: request.shorter_ranges_ms,
+            shorter_ranges_ms: request.shorter_ranges.into_iter().map(Millis::as_ms).collect(),
         }
     }
 }
@@ -134,12 +140,13 @@ impl TryFrom<proto::SumsRequest> for SumsRequest {
     type Error = DecodeError;
 
     fn try_from(request: proto::SumsRequest) -> Result<Self, DecodeError> {
-        let proto::SumsRequest { range_ms, offset_ms, .. } = request;
-        check_range(range_ms, offset_ms)?;
+        let range = Millis::from_ms(request.range_ms);
+        let offset = Millis::from_ms(request.offset_ms);
+        check_range(range, offset)?;
         let function = match request.function() {
-            Function::Latest => SampleFunction::Latest { lookback_ms: range_ms },
-            Function::Increase => SampleFunction::Increase { range_ms },
-            Function::Rate => SampleFunction::Rate { range_ms },
+            Function::Latest => SampleFunction::Latest { lookback: range },
+            Function::Increase => SampleFunction::Increase { range },
+            Function::Rate => SampleFunction::Rate { range },
             Function::Unspecified => return Err(Bad("function")),
         };
         let target = match request.target() {
@@ -160,41 +167,42 @@ impl TryFrom<proto::SumsRequest> for SumsRequest {
         let ReadRequest { selection, reading } =
             request.read.ok_or(Bad("selection"))?.try_into()?;
         let steps = read_steps(&selection, request.step_ms)?;
-        let shorter_ranges_ms = request.shorter_ranges_ms;
-        check_shorter_ranges(&shorter_ranges_ms, function, steps)?;
+        let shorter_ranges: Vec<_> =
+            request.shorter_ranges_ms.into_iter().map(Millis::from_ms).collect();
+        check_shorter_ranges(&shorter_ranges, function, steps)?;
         let aggregate = AggregateRequest {
             tenant: selection.tenant,
             matchers: selection.matchers,
             steps,
-            offset: offset_ms,
+            offset,
             function,
             aggregation: request.aggregation.map(read_aggregation).transpose()?,
             only_complete: request.only_complete,
         };
         let cutoffs = read_cutoffs(request.cutoffs)?;
-        Ok(SumsRequest { aggregate, reading, cutoffs, target, content, origin, shorter_ranges_ms })
+        Ok(SumsRequest { aggregate, reading, cutoffs, target, content, origin, shorter_ranges })
     }
 }
 
 fn check_shorter_ranges(
-    ranges_ms: &[i64],
+    ranges: &[Millis],
     function: SampleFunction,
     steps: Steps,
 ) -> Result<(), DecodeError> {
-    let Some((longest_ms, shortest_ms)) = ranges_ms.first().zip(ranges_ms.last()) else {
+    let Some((longest, shortest)) = ranges.first().zip(ranges.last()) else {
         return Ok(());
     };
     let is_valid = steps.count() == 1
         && !function.is_latest()
-        && ranges_ms.len() <= MAX_SHORTER_RANGES
-        && ranges_ms.is_sorted_by(|a, b| a > b)
-        && *longest_ms < function.range_ms()
-        && *shortest_ms >= 0;
+        && ranges.len() <= MAX_SHORTER_RANGES
+        && ranges.is_sorted_by(|a, b| a > b)
+        && *longest < function.range()
+        && *shortest >= Millis::ZERO;
     if is_valid { Ok(()) } else { Err(Bad("shorter ranges")) }
 }
 
-pub(super) fn check_range(range_ms: i64, offset_ms: i64) -> Result<(), DecodeError> {
-    if !(0..=MAX_TIME_MS).contains(&range_ms) || offset_ms.saturating_abs() > MAX_TIME_MS {
+pub(super) fn check_range(range: Millis, offset: Millis) -> Result<(), DecodeError> {
+    if !(Millis::ZERO..=MAX_DISTANCE).contains(&range) || offset.abs() > MAX_DISTANCE {
         return Err(Bad("range or offset"));
     }
     Ok(())
@@ -202,14 +210,21 @@ pub(super) fn check_range(range_ms: i64, offset_ms: i64) -> Result<(), DecodeErr
 
 /// The evaluation times from the start to the end of a selection.
 pub(super) fn read_steps(selection: &Selection, step_ms: i64) -> Result<Steps, DecodeError> {
-    let steps = Steps { start: selection.start, end: selection.end, step: step_ms };
+    let steps =
+        Steps { start: selection.start, end: selection.end, step: Millis::from_ms(step_ms) };
     steps.check(MAX_STEPS).map_err(|_| Bad("steps"))?;
     Ok(steps)
 }
 
 pub(super) fn write_cutoffs(cutoffs: RetentionCutoffs) -> proto::Cutoffs {
-    let RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms } = cutoffs;
-    proto::Cutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms }
+    let RetentionCutoffs { raw, minutes, hours, exemplars, samples } = cutoffs;
+    proto::Cutoffs {
+        raw_ms: raw.as_ms(),
+        minutes_ms: minutes.as_ms(),
+        hours_ms: hours.as_ms(),
+        exemplars_ms: exemplars.as_ms(),
+        samples_ms: samples.as_ms(),
+    }
 }
 
 pub(super) fn read_cutoffs(
@@ -217,15 +232,21 @@ pub(super) fn read_cutoffs(
 ) -> Result<RetentionCutoffs, DecodeError> {
     let proto::Cutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms } =
         cutoffs.ok_or(Bad("cutoffs"))?;
-    Ok(RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms })
+    Ok(RetentionCutoffs {
+        raw: Timestamp::from_ms(raw_ms),
+        minutes: Timestamp::from_ms(minutes_ms),
+        hours: Timestamp::from_ms(hours_ms),
+        exemplars: Timestamp::from_ms(exemplars_ms),
+        samples: Timestamp::from_ms(samples_ms),
+    })
 }
 
-pub(super) fn write_range(TimeRange { from_ms, to_ms }: TimeRange) -> proto::TimeRange {
-    proto::TimeRange { from_ms, to_ms }
+pub(super) fn write_range(TimeRange { from, to }: TimeRange) -> proto::TimeRange {
+    proto::TimeRange { from_ms: from.as_ms(), to_ms: to.as_ms() }
 }
 
 pub(super) fn read_range(proto::TimeRange { from_ms, to_ms }: proto::TimeRange) -> TimeRange {
-    TimeRange { from_ms, to_ms }
+    TimeRange { from: Timestamp::from_ms(from_ms), to: Timestamp::from_ms(to_ms) }
 }
 
 pub(super) fn write_delete(delete: DeletedServices) -> proto::Delete {
@@ -240,8 +261,9 @@ pub(super) fn read_delete(delete: proto::Delete) -> Result<DeletedServices, Deco
 pub(super) fn read_awaited(request: &proto::OpenRequest) -> Result<AwaitedData, DecodeError> {
     let edges = request.not_awaited.iter().map(|id| id[..].try_into().map_err(|_| Bad("edge")));
     let not_awaited = edges.map(|id| id.map(EdgeId)).collect::<Result<_, _>>()?;
-    let overdue_before = request.overdue_before_ms.unwrap_or(i64::MIN);
-    Ok(AwaitedData { requested_to: request.requested_to_ms, overdue_before, not_awaited })
+    let requested_to = Timestamp::from_ms(request.requested_to_ms);
+    let overdue_before = request.overdue_before_ms.map_or(Timestamp::MIN, Timestamp::from_ms);
+    Ok(AwaitedData { requested_to, overdue_before, not_awaited })
 }
 
 pub(super) fn read_tenant(name: &str) -> Result<Tenant, DecodeError> {

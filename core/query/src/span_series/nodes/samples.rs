@@ -3,6 +3,7 @@
 
 use tributary_model::codec::DecodeError::{self, Bad};
 use tributary_proto::query::{self as proto, answer, request};
+use tributary_time::Millis;
 
 use super::NodePart;
 use super::answers::{AnswerError, WRONG_KIND, check, read_label_sets, write_label_sets};
@@ -34,10 +35,10 @@ impl From<ShardsRequest> for proto::SamplesRequest {
         let selection = Selection { tenant, matchers, start: steps.start, end: steps.end };
         proto::SamplesRequest {
             read: Some(ReadRequest { selection, reading }.into()),
-            step_ms: steps.step,
-            offset_ms: samples.offset,
+            step_ms: steps.step.as_ms(),
+            offset_ms: samples.offset.as_ms(),
             function: samples.function.map(|function| function.name().to_owned()),
-            range_ms: samples.range_ms,
+            range_ms: samples.range.as_ms(),
             aggregation: samples.aggregation.map(write_aggregation),
         }
     }
@@ -47,15 +48,17 @@ impl TryFrom<proto::SamplesRequest> for ShardsRequest {
     type Error = DecodeError;
 
     fn try_from(request: proto::SamplesRequest) -> Result<Self, DecodeError> {
-        check_range(request.range_ms, request.offset_ms)?;
+        let range = Millis::from_ms(request.range_ms);
+        let offset = Millis::from_ms(request.offset_ms);
+        check_range(range, offset)?;
         let ReadRequest { selection, reading } =
             request.read.ok_or(Bad("selection"))?.try_into()?;
         let samples = ScanRequest {
             steps: read_steps(&selection, request.step_ms)?,
             tenant: selection.tenant,
             matchers: selection.matchers,
-            offset: request.offset_ms,
-            range_ms: request.range_ms,
+            offset,
+            range,
             function: request.function.as_deref().map(read_function).transpose()?,
             aggregation: request.aggregation.map(read_aggregation).transpose()?,
             options: Default::default(),

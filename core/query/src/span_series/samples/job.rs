@@ -8,12 +8,13 @@ use tokio::task::yield_now;
 use tracing::{Instrument, debug_span};
 use tributary_model::{Labels, SeriesId};
 use tributary_store::{GroupSelector, View};
+use tributary_time::Millis;
 
 use super::outputs::Outputs;
 use super::{ShardsRequest, page};
 use crate::eval::{KeyOf, is_metadata};
 use crate::report::TARGET;
-use crate::source::{MAX_HOLD_MS, Selection, SourceError, TimeMs};
+use crate::source::{MAX_HOLD, Selection, SourceError};
 use crate::span_series::requested_series::RequestedSeries;
 use crate::span_series::shard_reader::{delta_range, stored_series};
 use crate::span_series::{Options, selects_span_metrics, store_error, task};
@@ -29,9 +30,9 @@ const MAX_WORK_POINTS: usize = 1 << 21;
 const WORK_FRACTION: usize = 16;
 const MAX_PAGE_SERIES: usize = 1024;
 /// The first page of a shard has capacity for series with samples at this interval.
-const FIRST_INTERVAL_MS: TimeMs = 5_000;
+const FIRST_INTERVAL: Millis = Millis::from_secs(5);
 /// Further pages have capacity for the longest series so far, and for this interval at least.
-const LONGEST_INTERVAL_MS: TimeMs = 60_000;
+const LONGEST_INTERVAL: Millis = Millis::MINUTE;
 
 pub(super) struct Job {
     request: ShardsRequest,
@@ -129,7 +130,7 @@ impl Job {
         let Selection { tenant, matchers, end, .. } = &self.selection;
         let reading = &self.request.reading;
         // Deltas may be evaluated as of an earlier time, at which they are complete.
-        let start = self.selection.start - MAX_HOLD_MS;
+        let start = self.selection.start - MAX_HOLD;
         let times = Selection { tenant: tenant.clone(), matchers: Vec::new(), start, end: *end };
         let range = delta_range(view, &times, reading);
         if self.may_select_spans {
@@ -145,10 +146,10 @@ impl Job {
 
     /// The number of series in the next page. `longest` is the most samples of a series so far.
     fn page_series(&self, longest: Option<usize>) -> usize {
-        let range_ms = self.selection.end - self.selection.start;
+        let range = self.selection.end - self.selection.start;
         let samples = match longest {
-            None => (range_ms / FIRST_INTERVAL_MS) as usize,
-            Some(longest) => longest.max((range_ms / LONGEST_INTERVAL_MS) as usize),
+            None => (range / FIRST_INTERVAL) as usize,
+            Some(longest) => longest.max((range / LONGEST_INTERVAL) as usize),
         };
         let work_points = MAX_WORK_POINTS.min(self.options.max_points / WORK_FRACTION);
         let page_points = work_points / (self.tasks * SHARDS_AT_ONCE);

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use tokio::task::yield_now;
 use tributary_model::{Labels, Point};
+use tributary_time::Timestamp;
 
 use crate::error::Error;
 use crate::eval::{Evaluation, Frame, Instruction, Meter, Progress, Samples, SelectorRanges};
 use crate::native_column::NativeColumn;
-use crate::source::{AggregateOp, ScanRequest, SourceError, TimeMs};
+use crate::source::{AggregateOp, ScanRequest, SourceError};
 use crate::span_series::Options;
 
 /// Whether the floats among these samples suffice. A count of series does not look at their values.
@@ -24,9 +25,9 @@ pub(super) async fn evaluate(
     page: Vec<Vec<Point>>,
     options: &Options,
 ) -> Result<Frame, SourceError> {
-    let ScanRequest { steps, offset, range_ms, function, .. } = *request;
+    let ScanRequest { steps, offset, range, function, .. } = *request;
     let ranges =
-        SelectorRanges { steps, offset, at: None, length: range_ms, cutoffs: Default::default() };
+        SelectorRanges { steps, offset, at: None, length: range, cutoffs: Default::default() };
     let program = vec![Instruction::Function { series: columns(page), ranges, function }];
     let meter = Meter::new(options.max_points, options.memory.clone());
     let mut evaluation = Evaluation::new(program, steps, meter.clone());
@@ -38,7 +39,7 @@ pub(super) async fn evaluate(
 
 /// Neighbours with equal timestamps share them, so that their ranges are found once.
 fn columns(page: Vec<Vec<Point>>) -> Arc<[Samples]> {
-    let mut times: Arc<[TimeMs]> = Arc::default();
+    let mut times: Arc<[Timestamp]> = Arc::default();
     let series = page.into_iter().map(|points| {
         let own_times = points.iter().map(|point| point.0);
         if !own_times.clone().eq(times.iter().copied()) {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use tributary_model::{Delta, Layout, Metric, WindowEnd};
 use tributary_store::{CounterSum, TimeRange, WindowCounts, WindowVisitor};
+use tributary_time::{Millis, Timestamp};
 
 use super::output_sums::{Cells, OutputSums};
 use super::rebucketing::Rebucketing;
 use super::step_ranges::StepRanges;
 use super::table::Table;
 use crate::memory::{MemoryCheck, MemoryDenied};
-use crate::source::TimeMs;
 use crate::span_series::active_ranges::{ActiveRange, ActiveRanges};
 
 /// With more steps, the fine buckets of one window can take megabytes, so the query's memory is
@@ -22,9 +22,9 @@ const MAX_UNCHECKED_STEPS: usize = 1024;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::span_series) struct Findings {
     /// The time of the first sample of any group in the time range of the request.
-    pub(in crate::span_series) first_sample: Option<TimeMs>,
+    pub(in crate::span_series) first_sample: Option<Timestamp>,
     /// The widest window that was used for a range that is shorter.
-    pub(in crate::span_series) wider_window_ms: Option<TimeMs>,
+    pub(in crate::span_series) wider_window: Option<Millis>,
     /// Whether fine buckets had to be divided, because their layout lacks a present bound.
     pub(in crate::span_series) has_other_bounds: bool,
 }
@@ -61,7 +61,7 @@ pub(super) struct Adder<'a> {
     /// The memory for the steps at which a group has a value.
     found_steps: Vec<Range<usize>>,
     /// The current group's deleted windows.
-    hidden: Vec<(Arc<Layout>, TimeMs, Delta)>,
+    hidden: Vec<(Arc<Layout>, Timestamp, Delta)>,
     /// The buckets of a delta whose layout has other bounds. Its memory is reused.
     converted: Vec<(u16, u64)>,
 }
@@ -78,7 +78,7 @@ struct Source {
 impl Findings {
     pub(in crate::span_series) fn add(&mut self, other: Findings) {
         self.first_sample = self.first_sample.into_iter().chain(other.first_sample).min();
-        self.wider_window_ms = self.wider_window_ms.max(other.wider_window_ms);
+        self.wider_window = self.wider_window.max(other.wider_window);
         self.has_other_bounds |= other.has_other_bounds;
     }
 }
@@ -105,7 +105,7 @@ impl<'a> Adder<'a> {
             sources: Vec::new(),
             steps: 0..0,
             active_ranges: ActiveRanges::new(
-                reading.idle_ms,
+                reading.idle,
                 reading.complete_to,
                 table.request.cutoffs,
             ),
@@ -119,7 +119,7 @@ impl<'a> Adder<'a> {
     }
 
     #[inline(always)]
-    fn add(&mut self, layout: &Arc<Layout>, end: TimeMs, delta: &Delta) {
+    fn add(&mut self, layout: &Arc<Layout>, end: Timestamp, delta: &Delta) {
         self.choose_source(layout);
         self.steps = self.sources[0].ranges.steps_of(end, &self.steps);
         if self.steps.is_empty() {
@@ -130,7 +130,7 @@ impl<'a> Adder<'a> {
         let sums = self.single.as_mut().unwrap_or(&mut self.outputs[self.output]);
         let totals = [delta.count.into(), delta.spans.into(), delta.sum];
         let buckets = delta.buckets.iter().map(|(bucket, units)| (*bucket, u128::from(*units)));
-        let cells = sums.cells(layout.window_ms().into());
+        let cells = sums.cells(layout.window_width());
         source.add(cells, &self.table.columns, &self.steps, totals, buckets);
         if self.table.has_fine_buckets() {
             let mut buckets = &delta.buckets;
@@ -183,14 +183,14 @@ impl<'a> Adder<'a> {
         let mut all = std::mem::take(&mut self.found_steps);
         all.clear();
         for active in active_ranges {
-            let ranges = self.table.ranges(active.boundaries.window_ms);
+            let ranges = self.table.ranges(active.boundaries.window);
             let known = all.len();
             ranges.add_steps_with(*active, &mut all);
             if active.last > ranges.firsts[0] {
                 self.findings.add(Findings {
-                    first_sample: Some(active.first.max(ranges.firsts[0] + 1)),
+                    first_sample: Some(active.first.max(ranges.firsts[0] + Millis::ONE)),
                     // The earliest windows are the widest ones.
-                    wider_window_ms: all.get(known).and_then(|of| ranges.wider_window_ms(of.start)),
+                    wider_window: all.get(known).and_then(|of| ranges.wider_window(of.start)),
                     has_other_bounds: false,
                 });
             }
@@ -241,39 +241,39 @@ impl WindowVisitor for Adder<'_> {
     #[inline(always)]
     fn window(&mut self, layout: &Arc<Layout>, first: WindowEnd, last: WindowEnd, delta: &Delta) {
         if delta.count > 0 {
-            self.active_ranges.add(layout.window_ms().into(), first.0, last.0);
+            self.active_ranges.add(layout.window_width(), first.timestamp(), last.timestamp());
         }
         if !self.only_counts {
-            self.add(layout, last.0, delta);
+            self.add(layout, last.timestamp(), delta);
         }
     }
 
     fn counts(&mut self, layout: &Arc<Layout>, windows: WindowCounts<'_>) {
-        let window_ms = layout.window_ms().into();
+        let window = layout.window_width();
         let filled = windows.ends.iter().zip(windows.counts).filter(|(_, count)| **count > 0);
-        self.active_ranges.add_all(window_ms, filled.map(|(end, _)| end.0));
+        self.active_ranges.add_all(window, filled.map(|(end, _)| end.timestamp()));
         if self.only_counts {
             return;
         }
         self.choose_source(layout);
         // Earlier windows only give the group its samples.
         let ranges = &self.sources[0].ranges;
-        let first = windows.ends.partition_point(|end| ranges.is_before_all(end.0));
+        let first = windows.ends.partition_point(|end| ranges.is_before_all(end.timestamp()));
         let [spans, counts] = [windows.spans, windows.counts].map(|column| &column[first..]);
         let windows = WindowCounts { ends: &windows.ends[first..], spans, counts };
         if windows.ends.is_empty() {
             return;
         }
         if !self.table.has_only_calls() {
-            return windows.for_each(|end, delta| self.add(layout, end.0, delta));
+            return windows.for_each(|end, delta| self.add(layout, end.timestamp(), delta));
         }
         self.allocate_output();
         let ranges = &*self.sources[0].ranges;
         let sums = self.single.as_mut().unwrap_or(&mut self.outputs[self.output]);
-        let mut cells = sums.cells(window_ms);
+        let mut cells = sums.cells(window);
         let mut steps = 0..0;
         for (end, count) in windows.ends.iter().zip(counts) {
-            steps = ranges.steps_of(end.0, &steps);
+            steps = ranges.steps_of(end.timestamp(), &steps);
             if !steps.is_empty() {
                 cells.add(0, &steps, (*count).into());
             }
@@ -281,14 +281,14 @@ impl WindowVisitor for Adder<'_> {
     }
 
     fn hidden(&mut self, layout: &Arc<Layout>, end: WindowEnd, delta: &Delta) {
-        self.hidden.push((Arc::clone(layout), end.0, delta.clone()));
+        self.hidden.push((Arc::clone(layout), end.timestamp(), delta.clone()));
     }
 
     fn opening(&mut self, layout: &Arc<Layout>, sum: &CounterSum) {
         self.choose_source(layout);
         let Some(single) = &mut self.single else { return };
         self.sources[0].add(
-            single.cells(layout.window_ms().into()),
+            single.cells(layout.window_width()),
             &self.table.columns,
             &(0..self.table.steps),
             [sum.count, sum.spans, sum.sum],
@@ -332,7 +332,7 @@ impl Source {
         } else {
             None
         };
-        let ranges = Arc::clone(table.ranges(layout.window_ms().into()));
+        let ranges = Arc::clone(table.ranges(layout.window_width()));
         Source { layout: Arc::clone(layout), ranges, classic, rebucketing }
     }
 

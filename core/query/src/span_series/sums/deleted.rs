@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use tributary_model::Tenant;
 use tributary_store::{TimeRange, View};
+use tributary_time::{Millis, Timestamp};
 
-use crate::source::{Selection, TimeMs};
-use crate::span_series::boundaries::HOUR_MS;
+use crate::source::Selection;
 
 /// A delete, with the services whose groups it hides.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,7 +22,7 @@ pub(in crate::span_series) struct DeletedServices {
 /// The time that a request reads, divided at the ends of the periods that deletes have touched.
 pub(super) struct Periods<'a> {
     /// Period `n` lies between the entries `n` and `n + 1`.
-    limits: Vec<TimeMs>,
+    limits: Vec<Timestamp>,
     /// The deletes, each with its periods.
     deletes: Vec<(Range<usize>, &'a DeletedServices)>,
 }
@@ -39,13 +39,13 @@ impl DeletedServices {
     }
 
     /// The time range in which deletes can affect a selection.
-    pub(in crate::span_series) fn relevant(selection: &Selection, idle_ms: TimeMs) -> TimeRange {
+    pub(in crate::span_series) fn relevant(selection: &Selection, idle: Millis) -> TimeRange {
         // A window before the selection may be read for its samples, and belong to a period that
         // was widened. Both reach over whole rollups.
-        let margin_ms = idle_ms.saturating_add(4 * HOUR_MS);
+        let margin = idle.saturating_add(4 * Millis::HOUR);
         TimeRange {
-            from_ms: selection.start.saturating_sub(margin_ms),
-            to_ms: selection.end.saturating_add(margin_ms),
+            from: selection.start.saturating_sub(margin),
+            to: selection.end.saturating_add(margin),
         }
     }
 
@@ -60,14 +60,13 @@ impl DeletedServices {
         let own = views
             .iter()
             .flat_map(|view| view.deleted_services(tenant))
-            .filter(|(range, _)| range.from_ms < within.to_ms && within.from_ms < range.to_ms);
+            .filter(|(range, _)| range.from < within.to && within.from < range.to);
         let of_others = of_others.into_iter().map(|delete| (delete.range, delete.services()));
         let mut by_range = BTreeMap::<_, Vec<&String>>::new();
         for (range, services) in own.chain(of_others) {
-            by_range.entry((range.from_ms, range.to_ms)).or_default().extend(services);
+            by_range.entry((range.from, range.to)).or_default().extend(services);
         }
-        let delete =
-            |((from_ms, to_ms), services)| Self::new(TimeRange { from_ms, to_ms }, services);
+        let delete = |((from, to), services)| Self::new(TimeRange { from, to }, services);
         by_range.into_iter().map(delete).collect()
     }
 
@@ -81,19 +80,19 @@ impl DeletedServices {
 
     /// The windows that have samples in the deleted range. Both ends are whole hours, so that no
     /// rollup lies on both sides of one.
-    fn touched(&self, idle_ms: TimeMs) -> [TimeMs; 2] {
-        let from_ms = self.range.from_ms.saturating_sub(idle_ms.max(HOUR_MS));
-        let to_ms = self.range.to_ms.saturating_add(2 * HOUR_MS - 1);
-        [from_ms, to_ms].map(|time| time.saturating_sub(time.rem_euclid(HOUR_MS)))
+    fn touched(&self, idle: Millis) -> [Timestamp; 2] {
+        let from = self.range.from.saturating_sub(idle.max(Millis::HOUR));
+        let to = self.range.to.saturating_add(2 * Millis::HOUR - Millis::ONE);
+        [from, to].map(|time| time.saturating_sub(time.offset_in(Millis::HOUR)))
     }
 }
 
 impl<'a> Periods<'a> {
-    pub(super) fn new(read: TimeRange, deletes: &'a [DeletedServices], idle_ms: TimeMs) -> Self {
+    pub(super) fn new(read: TimeRange, deletes: &'a [DeletedServices], idle: Millis) -> Self {
         let touched = |delete: &DeletedServices| {
-            delete.touched(idle_ms).map(|time| time.clamp(read.from_ms, read.to_ms))
+            delete.touched(idle).map(|time| time.clamp(read.from, read.to))
         };
-        let ends = deletes.iter().flat_map(touched).chain([read.from_ms, read.to_ms]);
+        let ends = deletes.iter().flat_map(touched).chain([read.from, read.to]);
         let limits = Vec::from_iter(BTreeSet::from_iter(ends));
         let with_periods = deletes.iter().map(|delete| {
             let [start, end] = touched(delete).map(|end| limits.partition_point(|at| *at < end));
@@ -108,7 +107,7 @@ impl<'a> Periods<'a> {
     }
 
     pub(super) fn time_of(&self, periods: Range<usize>) -> TimeRange {
-        TimeRange { from_ms: self.limits[periods.start], to_ms: self.limits[periods.end] }
+        TimeRange { from: self.limits[periods.start], to: self.limits[periods.end] }
     }
 
     /// The time from the first period that a delete has touched to the last one.
@@ -159,14 +158,21 @@ mod tests {
 
     #[test]
     fn delete_touches_only_its_services_and_the_whole_hours_around_its_range() {
-        let hours = |from, to| TimeRange { from_ms: from * HOUR_MS, to_ms: to * HOUR_MS };
+        let hour = |number| Timestamp::EPOCH + Millis::from_hours(number);
+        let hours = |from, to| TimeRange { from: hour(from), to: hour(to) };
         let delete = |range, service: &str| DeletedServices::new(range, vec![service]);
         let deletes = [
-            delete(TimeRange { from_ms: 10 * HOUR_MS + 5, to_ms: 10 * HOUR_MS + 9 }, "cart"),
-            delete(TimeRange { from_ms: TimeMs::MIN, to_ms: 3 * HOUR_MS }, "cart"),
+            delete(
+                TimeRange {
+                    from: hour(10) + Millis::from_ms(5),
+                    to: hour(10) + Millis::from_ms(9),
+                },
+                "cart",
+            ),
+            delete(TimeRange { from: Timestamp::MIN, to: hour(3) }, "cart"),
             delete(hours(40, 41), "web"),
         ];
-        let periods = Periods::new(hours(0, 24), &deletes, HOUR_MS);
+        let periods = Periods::new(hours(0, 24), &deletes, Millis::HOUR);
         let times = |service, is_touched| {
             let runs = periods.for_service(service, is_touched).into_iter();
             Vec::from_iter(runs.map(|run| periods.time_of(run)))

@@ -15,6 +15,7 @@ use tokio::task::{consume_budget, yield_now};
 use tracing::{Instrument, debug_span, field};
 use tributary_model::{Labels, Metric};
 use tributary_store::{TimeRange, View, WindowRequest};
+use tributary_time::{Millis, Timestamp};
 
 use super::adder::{Adder, Findings};
 use super::deleted::Periods;
@@ -26,12 +27,11 @@ use super::table::Table;
 use super::units::{Unit, Workload};
 use crate::memory::POINT_BYTES;
 use crate::report::TARGET;
-use crate::source::{AggregateRequest, SourceError, TimeMs};
-use crate::span_series::boundaries::HOUR_MS;
+use crate::source::{AggregateRequest, SourceError};
 use crate::span_series::{Options, store_error, task};
 
 /// The memory for both ends of a step's range and for their cuts, for one width of windows.
-const STEP_BYTES: usize = 4 * size_of::<TimeMs>();
+const STEP_BYTES: usize = 4 * size_of::<Timestamp>();
 /// The limits of a small read. A service has its groups in four shards.
 const FEW_SHARDS: usize = 12;
 const FEW_STEPS: usize = 16;
@@ -83,9 +83,9 @@ impl Job {
         options.check_points(table.steps)?;
         let request = Arc::clone(&table.request);
         let layouts = views.iter().flat_map(|view| view.layouts(&request.aggregate.tenant));
-        let widths = BTreeSet::from_iter(layouts.map(|(_, layout)| layout.window_ms()));
+        let widths = BTreeSet::from_iter(layouts.map(|(_, layout)| layout.window_width()));
         options.memory.check_more(widths.len() * table.steps * STEP_BYTES)?;
-        let ranges = widths.into_iter().map(|width_ms| Arc::clone(table.ranges(width_ms.into())));
+        let ranges = widths.into_iter().map(|width| Arc::clone(table.ranges(width)));
         let needed = NeededWindows::of(&request, &Vec::from_iter(ranges));
         let output_points = if keeps_outputs { table.steps * table.result_rows() } else { 0 };
         let points = AtomicUsize::new(0);
@@ -120,7 +120,7 @@ impl Job {
         finish: Option<Finish<T>>,
     ) -> Result<Sums<T>, SourceError> {
         let mut all = Sums { finished: Vec::new(), partial: PartialSums::default() };
-        if self.needed.range.from_ms == self.needed.range.to_ms {
+        if self.needed.range.from == self.needed.range.to {
             return Ok(all);
         }
         let workload = Workload::new(&self.options, self.table.output_bytes());
@@ -129,8 +129,8 @@ impl Job {
         let labels = Arc::new(labels);
         let job = Arc::clone(self);
         let read = move |unit| job.clone().read_unit(unit, labels.clone(), finish.clone());
-        let TimeRange { from_ms, to_ms } = self.needed.range;
-        let units = workload.units(members, (to_ms.abs_diff(from_ms) / HOUR_MS as u64) as usize);
+        let TimeRange { from, to } = self.needed.range;
+        let units = workload.units(members, (to.abs_diff(from) / Millis::HOUR) as usize);
         let of_units = task::map(&self.options, workload.tasks, units, read);
         for of_unit in of_units.instrument(debug_span!(target: TARGET, "read")).await? {
             all.finished.extend(of_unit.finished);
@@ -173,8 +173,8 @@ impl Job {
     }
 
     async fn find_in(self: Arc<Self>, searched: Range<usize>) -> Result<Members, SourceError> {
-        let cuts_ms = &self.needed.cuts_ms;
-        Members::find(self.request(), &self.periods(), cuts_ms, &self.views, searched).await
+        let cuts = &self.needed.cuts;
+        Members::find(self.request(), &self.periods(), cuts, &self.views, searched).await
     }
 
     async fn read_unit<T: Send>(
@@ -215,19 +215,19 @@ impl Job {
         first_output: usize,
         adder: &mut Adder<'_>,
     ) -> Result<(), SourceError> {
-        members.sort_unstable_by_key(|member| (member.view, member.time_ms, member.id));
+        members.sort_unstable_by_key(|member| (member.view, member.time, member.id));
         let groups_per_read = self.table.groups_per_read();
         let mut reads = Vec::new();
-        for alike in members.chunk_by(|a, b| (a.view, a.time_ms) == (b.view, b.time_ms)) {
+        for alike in members.chunk_by(|a, b| (a.view, a.time) == (b.view, b.time)) {
             reads.extend(alike.chunks(groups_per_read));
         }
         let mut since_yield = 0;
         for together in reads {
-            let Member { view, time_ms: (from_ms, to_ms), .. } = together[0];
+            let Member { view, time: (from, to), .. } = together[0];
             let ids = Vec::from_iter(together.iter().map(|member| member.id));
             adder.output_of_groups =
                 together.iter().map(|member| member.output as usize - first_output).collect();
-            let windows = self.windows(TimeRange { from_ms, to_ms });
+            let windows = self.windows(TimeRange { from, to });
             let tenant = &self.request().aggregate.tenant;
             let read = self.views[view as usize].read_windows(tenant, &ids, &windows, adder);
             read.await.map_err(store_error)?;
@@ -267,7 +267,7 @@ impl Job {
             Origin::Aggregates(deletes) => &deletes[..],
             Origin::LabelSets => &[],
         };
-        Periods::new(self.needed.range, deletes, request.reading.idle_ms)
+        Periods::new(self.needed.range, deletes, request.reading.idle)
     }
 
     fn windows(&self, range: TimeRange) -> WindowRequest<'_> {
@@ -279,9 +279,9 @@ impl Job {
             range,
             sums: has_sums && !table.only_counts(),
             buckets: has_buckets && !table.only_counts(),
-            values_after_ms: self.needed.values_after_ms,
+            values_after: self.needed.values_after,
             counters: table.needs_counters(),
-            cuts_ms: Some(&self.needed.cuts_ms),
+            cuts: Some(&self.needed.cuts),
         }
     }
 

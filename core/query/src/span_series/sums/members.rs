@@ -4,15 +4,15 @@ use std::ops::Range;
 
 use futures::future::try_join_all;
 use tributary_model::{Family, GroupId, Labels, METRIC_NAME, NativeHistogram};
-use tributary_runtime::DAY_MS;
 use tributary_store::{EncodedGroups, GroupSelector, MatchOp, Matcher, Precision, TimeRange, View};
+use tributary_time::{Millis, Timestamp};
 
 use super::deleted::Periods;
 use super::output_index::{GroupFields, OutputIndex, Outputs};
 use super::planner::allows_operation_sums;
 use super::reason::NeedsLabelSets;
 use super::request::{Origin, SumsRequest, Target};
-use crate::source::{SourceError, TimeMs};
+use crate::source::SourceError;
 use crate::span_series::requested_series::RequestedSeries;
 use crate::span_series::store_error;
 
@@ -22,7 +22,7 @@ pub(super) const SHARDS_AT_ONCE: usize = 4;
 /// With more services than this, the label sets of all services are found, and then filtered.
 const MAX_SERVICES_IN_PATTERN: usize = 100;
 /// A group is read for less than the whole range only if that is so many times as long.
-const MIN_NARROWING: u64 = 4;
+const MIN_NARROWING: i64 = 4;
 
 /// A group whose windows in some range of time add to an output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +31,7 @@ pub(super) struct Member {
     /// The index of its shard among the views.
     pub(super) view: u32,
     /// The start and the end of the range that is read.
-    pub(super) time_ms: (TimeMs, TimeMs),
+    pub(super) time: (Timestamp, Timestamp),
     pub(super) id: GroupId,
 }
 
@@ -61,14 +61,14 @@ impl Members {
     pub(super) async fn find(
         request: &SumsRequest,
         periods: &Periods<'_>,
-        cuts_ms: &[TimeMs],
+        cuts: &[Timestamp],
         views: &[View],
         searched: Range<usize>,
     ) -> Result<Self, SourceError> {
         let mut found = Members { first_view: searched.start, ..Members::default() };
         let requested = RequestedSeries::of(&request.aggregate.matchers, &request.reading.naming);
         let touched = touched_services(request, periods);
-        let search = Search::new(request, &requested, periods, cuts_ms, touched.as_ref());
+        let search = Search::new(request, &requested, periods, cuts, touched.as_ref());
         let named = request.keeps_name().then(|| request.metric());
         let mut index =
             OutputIndex::new(&request.reading.naming, &requested, request.grouping(), named);
@@ -164,8 +164,8 @@ impl Members {
     }
 
     fn push(&mut self, output: usize, view: usize, time: TimeRange, id: GroupId) {
-        let time_ms = (time.from_ms, time.to_ms);
-        self.members.push(Member { output: output as u32, view: view as u32, time_ms, id });
+        let time = (time.from, time.to);
+        self.members.push(Member { output: output as u32, view: view as u32, time, id });
     }
 }
 
@@ -174,7 +174,7 @@ impl<'a> Search<'a> {
         request: &'a SumsRequest,
         requested: &'a RequestedSeries<'a>,
         periods: &'a Periods<'a>,
-        cuts_ms: &'a [TimeMs],
+        cuts: &'a [Timestamp],
         touched: Option<&'a Matcher>,
     ) -> Self {
         let aggregates = match request.origin {
@@ -187,7 +187,7 @@ impl<'a> Search<'a> {
         matchers.retain(|matcher| !matcher.matches_all());
         matchers.extend(touched);
         let label_set_selector = GroupSelector::new(&matchers, &request.reading.naming);
-        let precision = Precision { cuts_ms, idle_ms: request.reading.idle_ms };
+        let precision = Precision { cuts, idle: request.reading.idle };
         Search {
             request,
             requested,
@@ -209,8 +209,7 @@ impl<'a> Search<'a> {
         let mut found = Vec::new();
         if let Some(family) = &self.aggregates {
             let naming = &request.reading.naming;
-            let range = (whole.from_ms, whole.to_ms);
-            let aggregates = view.find_encoded_aggregates(tenant, family, matchers, naming, range);
+            let aggregates = view.find_encoded_aggregates(tenant, family, matchers, naming, whole);
             found.push((whole, aggregates.await?));
             label_set_range = self.periods.touched_time();
         } else if allows_operation_sums(request) {
@@ -220,17 +219,16 @@ impl<'a> Search<'a> {
             }
             return Ok(parts);
         }
-        if let Some(TimeRange { from_ms, to_ms }) = label_set_range {
-            found
-                .push((whole, view.find_encoded_groups(tenant, selector, (from_ms, to_ms)).await?));
+        if let Some(range) = label_set_range {
+            found.push((whole, view.find_encoded_groups(tenant, selector, range).await?));
         }
         Ok(found)
     }
 
     async fn counters(&self, view: &View) -> tributary_disk::Result<Vec<(GroupId, Labels)>> {
-        let TimeRange { from_ms, to_ms } = self.periods.time_of(self.periods.all());
+        let range = self.periods.time_of(self.periods.all());
         let matchers = self.requested.series_matchers();
-        view.find_otlp_counters(&self.request.aggregate.tenant, &matchers, (from_ms, to_ms)).await
+        view.find_otlp_counters(&self.request.aggregate.tenant, &matchers, range).await
     }
 
     /// The periods in which a group is read.
@@ -246,27 +244,24 @@ impl<'a> Search<'a> {
     /// groups have lived for a day or two, and must not be looked up on all the other days.
     fn time_of(&self, periods: Range<usize>, part: TimeRange, lifetime: TimeRange) -> TimeRange {
         let whole = self.periods.time_of(periods).intersection(part);
-        let length_ms = |range: TimeRange| range.to_ms.abs_diff(range.from_ms);
+        let length = |range: TimeRange| range.to.abs_diff(range.from);
         let rounded = rounded(lifetime);
         // The value of a counter includes all its earlier windows in any case.
         let is_counter = self.request.aggregate.function.is_latest();
-        if is_counter || length_ms(rounded) > length_ms(whole) / MIN_NARROWING {
+        if is_counter || length(rounded) > length(whole) / MIN_NARROWING {
             return whole;
         }
-        let within = |time_ms: TimeMs| time_ms.clamp(whole.from_ms, whole.to_ms);
-        TimeRange { from_ms: within(rounded.from_ms), to_ms: within(rounded.to_ms) }
+        let within = |time: Timestamp| time.clamp(whole.from, whole.to);
+        TimeRange { from: within(rounded.from), to: within(rounded.to) }
     }
 }
 
 /// Widens a lifetime to multiples of a power of two of days. Only groups with the same range are
 /// read together, so that there have to be few ranges for each day.
-fn rounded(TimeRange { from_ms, to_ms }: TimeRange) -> TimeRange {
-    let days = to_ms.abs_diff(from_ms) / DAY_MS as u64;
-    let unit_ms = days.next_power_of_two() as TimeMs * DAY_MS;
-    TimeRange {
-        from_ms: from_ms - from_ms.rem_euclid(unit_ms),
-        to_ms: to_ms + (-to_ms).rem_euclid(unit_ms),
-    }
+fn rounded(TimeRange { from, to }: TimeRange) -> TimeRange {
+    let days = (to.abs_diff(from) / Millis::DAY) as u64;
+    let unit = Millis::from_days(days.next_power_of_two() as i64);
+    TimeRange { from: from.floor(unit), to: to.ceil(unit) }
 }
 
 /// The matcher for the services that deletes have touched, if there are some, but not too many.

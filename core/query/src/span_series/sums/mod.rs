@@ -35,6 +35,7 @@ mod units;
 
 use tributary_model::{Family, METRIC_NAME, Metric, Naming};
 use tributary_store::{MatchOp, Matcher};
+use tributary_time::Millis;
 
 pub(super) use self::adder::Findings;
 pub(super) use self::deleted::DeletedServices;
@@ -105,7 +106,7 @@ impl SpanSeries {
         };
         let mut reader = SumsReader::open(self, &request).await?;
         // These callers only need the spans, so the hour before the first range is not read.
-        reader.reading.idle_ms = 0;
+        reader.reading.idle = Millis::ZERO;
         let series = reader.histograms(request, Target::Named, pack).await?;
         let bounds_ns = reader.reading.bounds_ns.to_vec();
         let has_exact_bounds = !reader.findings.has_other_bounds;

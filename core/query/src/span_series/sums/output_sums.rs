@@ -8,10 +8,9 @@
 use std::ops::Range;
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
-use tributary_runtime::DAY_MS;
+use tributary_time::Millis;
 
 use crate::fine::StepSums;
-use crate::source::TimeMs;
 
 /// More widths of windows than a tenant can have had: so many whole seconds divide a day.
 const MAX_WIDTHS: usize = 96;
@@ -24,7 +23,7 @@ pub(super) struct OutputSums {
     groups: Vec<u32>,
     /// The cells of the table, row by row, for the windows of each width in ascending order. The
     /// ranges of a step differ with the width, so their rates are computed apart.
-    by_width: Vec<(TimeMs, Vec<u128>)>,
+    by_width: Vec<(Millis, Vec<u128>)>,
     pub(super) fine: StepSums,
     /// For `min` and `max`, the best values so far, column by column. NaN stands for none.
     pub(super) extremes: Vec<f64>,
@@ -75,22 +74,22 @@ impl OutputSums {
         self.groups().map(|groups| groups > 0).collect()
     }
 
-    pub(super) fn by_width(&self) -> impl Iterator<Item = (TimeMs, &[u128])> {
-        self.by_width.iter().map(|(window_ms, cells)| (*window_ms, &cells[..]))
+    pub(super) fn by_width(&self) -> impl Iterator<Item = (Millis, &[u128])> {
+        self.by_width.iter().map(|(window, cells)| (*window, &cells[..]))
     }
 
     #[inline(always)]
-    pub(super) fn cells(&mut self, window_ms: TimeMs) -> Cells<'_> {
-        let known = self.by_width.iter().position(|(width_ms, _)| *width_ms == window_ms);
-        let at = known.unwrap_or_else(|| self.add_width(window_ms));
+    pub(super) fn cells(&mut self, window: Millis) -> Cells<'_> {
+        let known = self.by_width.iter().position(|(width, _)| *width == window);
+        let at = known.unwrap_or_else(|| self.add_width(window));
         Cells { columns: self.columns, cells: &mut self.by_width[at].1 }
     }
 
     /// Adds the sums of `other`, but only at these steps, which must ascend.
     pub(super) fn add_at(&mut self, other: &OutputSums, steps: &[Range<usize>]) {
         let columns = self.columns;
-        for (window_ms, theirs) in other.by_width() {
-            let mut mine = self.cells(window_ms);
+        for (window, theirs) in other.by_width() {
+            let mut mine = self.cells(window);
             for column in 0..columns {
                 let mut sum = 0u128;
                 let mut next = 0;
@@ -119,8 +118,8 @@ impl OutputSums {
         let mut w = Writer::new();
         self.groups.iter().for_each(|difference| w.signed((*difference as i32).into()));
         w.varint_u64(self.by_width.len() as u64);
-        for (window_ms, cells) in &self.by_width {
-            w.signed(*window_ms);
+        for (window, cells) in &self.by_width {
+            w.signed(window.as_ms());
             for difference in cells.iter().map(|cell| *cell as i128) {
                 w.varint(((difference << 1) ^ (difference >> 127)) as u128);
             }
@@ -141,11 +140,11 @@ impl OutputSums {
             *groups = groups.wrapping_add(r.signed()? as u32);
         }
         for _ in 0..r.varint()? {
-            let window_ms = r.signed()?;
-            if !(1..=DAY_MS).contains(&window_ms) || self.by_width.len() > MAX_WIDTHS {
+            let window = Millis::from_ms(r.signed()?);
+            if !(Millis::ONE..=Millis::DAY).contains(&window) || self.by_width.len() > MAX_WIDTHS {
                 return Err(DecodeError::Bad("width of windows"));
             }
-            for cell in self.cells(window_ms).cells {
+            for cell in self.cells(window).cells {
                 let zigzag = r.varint_u128()?;
                 *cell = cell.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg());
             }
@@ -165,9 +164,9 @@ impl OutputSums {
     }
 
     #[inline(never)]
-    fn add_width(&mut self, window_ms: TimeMs) -> usize {
-        let at = self.by_width.partition_point(|(width_ms, _)| *width_ms < window_ms);
-        self.by_width.insert(at, (window_ms, vec![0; self.groups.len() * self.columns]));
+    fn add_width(&mut self, window: Millis) -> usize {
+        let at = self.by_width.partition_point(|(width, _)| *width < window);
+        self.by_width.insert(at, (window, vec![0; self.groups.len() * self.columns]));
         at
     }
 }
@@ -189,8 +188,8 @@ mod tests {
     fn sums() -> OutputSums {
         let mut sums = OutputSums::new(3, 2);
         sums.add_group(1..3);
-        sums.cells(60_000).add(1, &(0..2), u128::MAX / 3);
-        sums.cells(10_000).add(0, &(1..3), 1024);
+        sums.cells(Millis::MINUTE).add(1, &(0..2), u128::MAX / 3);
+        sums.cells(Millis::from_secs(10)).add(0, &(1..3), 1024);
         sums.fine.add_buckets(&[(32, 2048), (47, 1024)], 1..3, 3);
         sums.add_extremes(&[0.5, -1.0, 0.0, 7.0, 1e300, 2.0], f64::max);
         sums

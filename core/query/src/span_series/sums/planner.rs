@@ -58,7 +58,7 @@ pub(super) async fn lacking_label(
         return Ok(None);
     }
     let tenant = &request.aggregate.tenant;
-    let of_shards = views.iter().map(|view| view.dimensions(tenant, (range.from_ms, range.to_ms)));
+    let of_shards = views.iter().map(|view| view.dimensions(tenant, range));
     let of_shards = try_join_all(of_shards).await.map_err(store_error)?;
     let dimensions = BTreeSet::from_iter(of_shards.into_iter().flatten());
     let mut names =

@@ -7,6 +7,7 @@ use futures::{FutureExt, TryFutureExt};
 use tracing::debug;
 use tributary_model::{Duration, Labels};
 use tributary_store::{RetentionCutoffs, View};
+use tributary_time::Millis;
 
 use super::adder::Findings;
 use super::deleted::{DeletedServices, Periods};
@@ -16,7 +17,7 @@ use super::reason::NeedsLabelSets;
 use super::request::{Content, Origin, SumsRequest, Target};
 use crate::report::TARGET;
 use crate::scan::TopK;
-use crate::source::{AggregateRequest, Selection, SourceError, TimeMs};
+use crate::source::{AggregateRequest, Selection, SourceError};
 use crate::span_series::nodes::{OpenShards, Wanted};
 use crate::span_series::reading::Reading;
 use crate::span_series::{Options, SpanSeries, resolution, task};
@@ -27,10 +28,10 @@ pub(in crate::span_series) struct SumsReader<'a> {
     pub(super) findings: Findings,
     /// If only these outputs are needed.
     pub(super) top_k: Option<TopK>,
-    /// See [`SumsRequest::shorter_ranges_ms`].
-    pub(super) shorter_ranges_ms: Vec<TimeMs>,
+    /// See [`SumsRequest::shorter_ranges`].
+    pub(super) shorter_ranges: Vec<Millis>,
     selection: Selection,
-    range_ms: TimeMs,
+    range: Millis,
     shards: OpenShards,
     cutoffs: RetentionCutoffs,
 }
@@ -55,8 +56,8 @@ impl<'a> SumsReader<'a> {
             reading: source.reading(&shards, &request.tenant, shards.complete_to),
             findings: Findings::default(),
             top_k: None,
-            shorter_ranges_ms: Vec::new(),
-            range_ms: request.function.range_ms(),
+            shorter_ranges: Vec::new(),
+            range: request.function.range(),
             cutoffs: shards.cutoffs(&selection),
             selection,
             shards,
@@ -77,12 +78,12 @@ impl<'a> SumsReader<'a> {
             target,
             content,
             origin: Origin::LabelSets,
-            shorter_ranges_ms: self.shorter_ranges_ms.clone(),
+            shorter_ranges: self.shorter_ranges.clone(),
         };
         let reason = match doubtful_labels(&request) {
             Err(reason) => reason,
             Ok(_) => {
-                let within = DeletedServices::relevant(&self.selection, self.reading.idle_ms);
+                let within = DeletedServices::relevant(&self.selection, self.reading.idle);
                 request.origin = Origin::Aggregates(self.shards.deletes(&self.selection, within));
                 let job = self.job(request.clone())?;
                 if job.has_deletes()
@@ -125,8 +126,9 @@ impl<'a> SumsReader<'a> {
         if let Some(first_sample) = self.findings.first_sample {
             infos = resolution::infos(self.cutoffs, first_sample, self.selection.end);
         }
-        if let Some(window_ms) = self.findings.wider_window_ms {
-            let [range, window] = [self.range_ms, window_ms].map(|ms| Duration::ms(ms as u64));
+        if let Some(window) = self.findings.wider_window {
+            let [range, window] =
+                [self.range, window].map(|length| Duration::ms(length.as_ms() as u64));
             infos.push(format!(
                 "the range of {range} is shorter than the stored windows of {window}, so it has the \
                  rate of the last window: use a range of {window} or more to count spans"
@@ -197,7 +199,7 @@ fn reason_of_deletes(job: &Job) -> Option<NeedsLabelSets> {
     let Origin::Aggregates(deletes) = origin else { return None };
     let of_service = aggregate.matchers.iter().filter(|one| one.name() == reading.naming.service);
     let is_selected = |service: &&String| of_service.clone().all(|one| one.matches(service));
-    let periods = Periods::new(job.range(), deletes, reading.idle_ms);
+    let periods = Periods::new(job.range(), deletes, reading.idle);
     NeedsLabelSets::from_deletes(periods.services().filter(is_selected))
 }
 

@@ -3,10 +3,11 @@
 
 use tributary_model::{Family, METRIC_NAME, Metric};
 use tributary_store::{MatchOp, RetentionCutoffs};
+use tributary_time::{Millis, Timestamp};
 
 use super::deleted::DeletedServices;
 use crate::eval::KeyOf;
-use crate::source::{AggregateRequest, TimeMs};
+use crate::source::AggregateRequest;
 use crate::span_series::reading::Reading;
 
 #[derive(Clone, Debug)]
@@ -20,7 +21,7 @@ pub(in crate::span_series) struct SumsRequest {
     pub(in crate::span_series) origin: Origin,
     /// Further ranges that end at the only evaluation time, each shorter than the one before. They
     /// are added up like further steps.
-    pub(in crate::span_series) shorter_ranges_ms: Vec<TimeMs>,
+    pub(in crate::span_series) shorter_ranges: Vec<Millis>,
 }
 
 /// The kind of groups that a request reads, as far as its matchers select them.
@@ -53,14 +54,14 @@ pub(in crate::span_series) enum Origin {
 
 impl SumsRequest {
     /// The evaluation time and the length of the range of each step.
-    pub(super) fn ranges(&self) -> impl Iterator<Item = (TimeMs, TimeMs)> {
+    pub(super) fn ranges(&self) -> impl Iterator<Item = (Timestamp, Millis)> {
         let AggregateRequest { steps, function, .. } = &self.aggregate;
-        let shorter = self.shorter_ranges_ms.iter().map(|range_ms| (steps.start, *range_ms));
-        steps.iter().map(|time| (time, function.range_ms())).chain(shorter)
+        let shorter = self.shorter_ranges.iter().map(|range| (steps.start, *range));
+        steps.iter().map(|time| (time, function.range())).chain(shorter)
     }
 
     pub(super) fn steps(&self) -> usize {
-        self.aggregate.steps.count() + self.shorter_ranges_ms.len()
+        self.aggregate.steps.count() + self.shorter_ranges.len()
     }
 
     /// The family and the metric of [`Target::Named`].
@@ -73,7 +74,7 @@ impl SumsRequest {
         self.reading.naming.parse(name.value())
     }
 
-    /// Whether `Reading::first_counted_ms` applies: to the spans at a cutover, and to one sum of
+    /// Whether `Reading::first_counted` applies: to the spans at a cutover, and to one sum of
     /// tokens at a change of prices.
     pub(super) fn has_first_counted_time(&self) -> bool {
         match self.target {

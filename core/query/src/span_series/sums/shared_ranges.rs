@@ -11,6 +11,7 @@ use tokio::sync::OnceCell;
 use tributary_model::{Family, Labels, METRIC_NAME, Metric};
 use tributary_proto::link::Levels;
 use tributary_store::Matcher;
+use tributary_time::Millis;
 
 use super::output_sums::OutputSums;
 use super::reader::SumsReader;
@@ -21,7 +22,7 @@ use crate::fine::{HistogramSeries, HistogramSum, Statistic};
 use crate::scan::{Output, ScanOptions, ScanRequest, ScanResult};
 use crate::source::{
     AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, SampleFunction,
-    SourceError, TimeMs,
+    SourceError,
 };
 use crate::span_series::SpanSeries;
 use crate::span_series::history::Route;
@@ -34,7 +35,7 @@ pub(in crate::span_series) struct SharedRanges {
     /// The request for the longest range. It names no metric.
     request: AggregateRequest,
     /// The lengths of all ranges, in descending order.
-    ranges_ms: Vec<TimeMs>,
+    ranges: Vec<Millis>,
     /// `None` if each scan has to be read alone.
     outputs: OnceCell<Option<Outputs>>,
 }
@@ -59,13 +60,13 @@ impl SpanSeries {
     ///
     /// Like [`SpanSeries::without_old_series`], the source leaves out old series.
     #[must_use]
-    pub fn sharing_ranges(self, request: AggregateRequest, mut ranges_ms: Vec<TimeMs>) -> Self {
-        ranges_ms.sort_unstable_by(|a, b| b.cmp(a));
-        ranges_ms.dedup();
-        let shared = ranges_ms.first().copied().map(|range_ms| {
-            let function = SampleFunction::Increase { range_ms };
+    pub fn sharing_ranges(self, request: AggregateRequest, mut ranges: Vec<Millis>) -> Self {
+        ranges.sort_unstable_by(|a, b| b.cmp(a));
+        ranges.dedup();
+        let shared = ranges.first().copied().map(|range| {
+            let function = SampleFunction::Increase { range };
             let request = AggregateRequest { function, ..request };
-            Arc::new(SharedRanges { request, ranges_ms, outputs: OnceCell::new() })
+            Arc::new(SharedRanges { request, ranges, outputs: OnceCell::new() })
         });
         SpanSeries { shared_ranges: shared, ..self.without_old_series() }
     }
@@ -79,8 +80,8 @@ impl SharedRanges {
         scan: &ScanRequest,
     ) -> Result<Option<ScanResult>, SourceError> {
         let Some(request) = scan.for_deltas() else { return Ok(None) };
-        let range_ms = request.function.range_ms();
-        let step = self.ranges_ms.iter().position(|shared_ms| *shared_ms == range_ms);
+        let range = request.function.range();
+        let step = self.ranges.iter().position(|shared| *shared == range);
         let (Some(step), Some(column), Some(filters)) =
             (step, self.column(source, &request, scan.options), self.filters(&request))
         else {
@@ -202,7 +203,7 @@ impl SharedRanges {
         if !is_complete || has_old_cores {
             return Ok(None);
         }
-        reader.shorter_ranges_ms = self.ranges_ms[1..].to_vec();
+        reader.shorter_ranges = self.ranges[1..].to_vec();
         let bounds = reader.fine_bounds();
         let finish = Arc::new(move |labels: &Labels, sums: &OutputSums, table: &mut Table| {
             HistogramSeries {

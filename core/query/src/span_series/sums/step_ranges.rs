@@ -2,8 +2,10 @@
 
 use std::ops::Range;
 
+use tributary_time::{Millis, Timestamp};
+
 use crate::eval::Samples;
-use crate::source::{AggregateRequest, SampleFunction, TimeMs};
+use crate::source::{AggregateRequest, SampleFunction};
 use crate::span_series::active_ranges::ActiveRange;
 use crate::span_series::boundaries::Boundaries;
 
@@ -13,15 +15,15 @@ use crate::span_series::boundaries::Boundaries;
 pub(super) struct StepRanges {
     pub(super) boundaries: Boundaries,
     function: SampleFunction,
-    pub(super) firsts: Vec<TimeMs>,
-    pub(super) lasts: Vec<TimeMs>,
+    pub(super) firsts: Vec<Timestamp>,
+    pub(super) lasts: Vec<Timestamp>,
     /// The time by which a rate is divided at each step.
-    lengths: Vec<TimeMs>,
+    lengths: Vec<Millis>,
     /// Whether some range has no boundary: see `Reading::fills_rollups`.
     has_empty_ranges: bool,
     /// The length that was asked for at each step, if some range is shorter than its last window.
     /// Otherwise it is empty.
-    requested_ms: Vec<TimeMs>,
+    requested: Vec<Millis>,
 }
 
 /// How many times are compared one by one before a binary search.
@@ -31,38 +33,37 @@ impl StepRanges {
     /// `steps` has the evaluation time and the length of each range.
     pub(super) fn of(
         request: &AggregateRequest,
-        steps: impl Iterator<Item = (TimeMs, TimeMs)>,
-        complete_to: Option<TimeMs>,
+        steps: impl Iterator<Item = (Timestamp, Millis)>,
+        complete_to: Option<Timestamp>,
         boundaries: Boundaries,
         fills_rollups: bool,
     ) -> Self {
         let function = request.function;
-        let complete_to = request.only_complete.then_some(complete_to.unwrap_or(TimeMs::MIN));
+        let complete_to = request.only_complete.then_some(complete_to.unwrap_or(Timestamp::MIN));
         let mut has_wider_windows = false;
-        let range = |(time, range_ms): (TimeMs, TimeMs)| {
+        let ends_of = |(time, range): (Timestamp, Millis)| {
             let end = Samples::as_of(complete_to, time - request.offset);
             let last = boundaries.at_or_before(end);
-            let width_ms = boundaries.width_at(last);
-            has_wider_windows |= range_ms < width_ms;
-            if range_ms < width_ms && (fills_rollups || !function.is_latest()) {
-                (last - width_ms, last, range_ms)
+            let width = boundaries.width_at(last);
+            has_wider_windows |= range < width;
+            if range < width && (fills_rollups || !function.is_latest()) {
+                (last - width, last, range)
             } else {
-                (boundaries.at_or_before(end - range_ms), last, range_ms)
+                (boundaries.at_or_before(end - range), last, range)
             }
         };
-        let (firsts, lasts, mut requested_ms): (Vec<_>, Vec<_>, Vec<_>) =
-            steps.map(range).collect();
+        let (firsts, lasts, mut requested): (Vec<_>, Vec<_>, Vec<_>) = steps.map(ends_of).collect();
         if !has_wider_windows || function.is_latest() {
-            requested_ms = Vec::new();
+            requested = Vec::new();
         }
         let has_empty_ranges = firsts.iter().zip(&lasts).any(|(first, last)| first == last);
-        let lengths = firsts.iter().zip(&lasts).map(|(first, last)| last - first).collect();
-        StepRanges { boundaries, function, firsts, lasts, lengths, has_empty_ranges, requested_ms }
+        let lengths = firsts.iter().zip(&lasts).map(|(first, last)| *last - *first).collect();
+        StepRanges { boundaries, function, firsts, lasts, lengths, has_empty_ranges, requested }
     }
 
     /// Takes the windows up to a time out of all ranges. Rates are still those of the whole ranges.
-    pub(super) fn begin_at(&mut self, time_ms: TimeMs) {
-        let boundary = self.boundaries.at_or_before(time_ms);
+    pub(super) fn begin_at(&mut self, time: Timestamp) {
+        let boundary = self.boundaries.at_or_before(time);
         for (first, last) in self.firsts.iter_mut().zip(&self.lasts) {
             *first = boundary.min(*last).max(*first);
             self.has_empty_ranges |= first == last;
@@ -72,7 +73,7 @@ impl StepRanges {
     /// The steps to which the window with this end adds. The search begins at `near`, which should
     /// be those of the window before.
     #[inline(always)]
-    pub(super) fn steps_of(&self, end: TimeMs, near: &Range<usize>) -> Range<usize> {
+    pub(super) fn steps_of(&self, end: Timestamp, near: &Range<usize>) -> Range<usize> {
         let start = count_before(&self.lasts, end, near.start);
         if self.function.is_latest() {
             // A counter keeps what it has gained.
@@ -83,7 +84,7 @@ impl StepRanges {
     }
 
     /// Whether the window with this end, and all earlier ones, add to no step.
-    pub(super) fn is_before_all(&self, end: TimeMs) -> bool {
+    pub(super) fn is_before_all(&self, end: Timestamp) -> bool {
         !self.function.is_latest() && end <= self.firsts[0]
     }
 
@@ -101,10 +102,10 @@ impl StepRanges {
 
     /// The width of a step's last window, if the range is shorter than that.
     #[inline]
-    pub(super) fn wider_window_ms(&self, step: usize) -> Option<TimeMs> {
-        let range_ms = *self.requested_ms.get(step)?;
-        let width_ms = self.boundaries.width_at(self.lasts[step]);
-        (range_ms < width_ms).then_some(width_ms)
+    pub(super) fn wider_window(&self, step: usize) -> Option<Millis> {
+        let range = *self.requested.get(step)?;
+        let width = self.boundaries.width_at(self.lasts[step]);
+        (range < width).then_some(width)
     }
 
     /// The value of the function at a step whose windows add up to `sum`.
@@ -112,8 +113,8 @@ impl StepRanges {
     pub(super) fn value(&self, step: usize, sum: f64) -> f64 {
         match self.function {
             SampleFunction::Rate { .. } => self.rate(step, sum),
-            SampleFunction::Increase { .. } if self.wider_window_ms(step).is_some() => {
-                self.rate(step, sum) * seconds(self.requested_ms[step])
+            SampleFunction::Increase { .. } if self.wider_window(step).is_some() => {
+                self.rate(step, sum) * self.requested[step].as_secs_f64()
             }
             SampleFunction::Increase { .. } | SampleFunction::Latest { .. } => sum,
         }
@@ -121,17 +122,13 @@ impl StepRanges {
 
     #[inline]
     pub(super) fn rate(&self, step: usize, sum: f64) -> f64 {
-        sum / seconds(self.lengths[step])
+        sum / self.lengths[step].as_secs_f64()
     }
-}
-
-fn seconds(duration_ms: TimeMs) -> f64 {
-    duration_ms as f64 / 1_000.0
 }
 
 /// The number of ascending `times` before `time`, which probably is `guess` or a little more.
 #[inline(always)]
-fn count_before(times: &[TimeMs], time: TimeMs, guess: usize) -> usize {
+fn count_before(times: &[Timestamp], time: Timestamp, guess: usize) -> usize {
     let (earlier, later) = times.split_at(guess);
     if earlier.last().is_some_and(|last| *last >= time) {
         return earlier.partition_point(|other| *other < time);
@@ -155,33 +152,36 @@ mod tests {
         let request = AggregateRequest {
             tenant: Default::default(),
             matchers: Vec::new(),
-            steps: Steps { start: 100_000, end: 145_000, step: 15_000 },
-            offset: 0,
+            steps: Steps::from_ms(100_000, 145_000, 15_000),
+            offset: Millis::ZERO,
             function,
             aggregation: None,
             only_complete: true,
         };
-        let boundaries = Boundaries { window_ms: 10_000, cutoffs: Default::default() };
-        let steps = request.steps.iter().map(|time| (time, function.range_ms()));
-        StepRanges::of(&request, steps, Some(130_000), boundaries, true)
+        let boundaries = Boundaries { window: Millis::from_secs(10), cutoffs: Default::default() };
+        let steps = request.steps.iter().map(|time| (time, function.range()));
+        StepRanges::of(&request, steps, Some(Timestamp::from_secs(130)), boundaries, true)
     }
 
     #[test]
     fn both_ends_of_a_range_move_back_to_a_boundary() {
-        let ranges = ranges(SampleFunction::Rate { range_ms: 75_000 });
-        assert_eq!(ranges.firsts, [20_000, 40_000, 50_000, 50_000]);
-        assert_eq!(ranges.lasts, [100_000, 110_000, 130_000, 130_000]);
+        let ranges = ranges(SampleFunction::Rate { range: Millis::from_secs(75) });
+        assert_eq!(ranges.firsts, [20, 40, 50, 50].map(Timestamp::from_secs));
+        assert_eq!(ranges.lasts, [100, 110, 130, 130].map(Timestamp::from_secs));
         assert_eq!([ranges.value(0, 80.0), ranges.value(1, 70.0)], [1.0, 1.0]);
         for near in [0..0, 1..3, 4..4] {
-            let steps = [20_000, 50_000, 110_000].map(|end| ranges.steps_of(end, &near));
+            let steps = [20, 50, 110].map(|end| ranges.steps_of(Timestamp::from_secs(end), &near));
             assert_eq!(steps, [0..0, 0..2, 1..4]);
         }
     }
 
     #[test]
     fn range_that_is_shorter_than_a_window_has_the_rate_of_the_last_one() {
-        let ranges = ranges(SampleFunction::Increase { range_ms: 2_000 });
-        assert_eq!((ranges.firsts[1], ranges.lasts[1]), (100_000, 110_000));
-        assert_eq!((ranges.value(1, 30.0), ranges.wider_window_ms(1)), (6.0, Some(10_000)));
+        let ranges = ranges(SampleFunction::Increase { range: Millis::from_secs(2) });
+        assert_eq!([ranges.firsts[1], ranges.lasts[1]], [100, 110].map(Timestamp::from_secs));
+        assert_eq!(
+            (ranges.value(1, 30.0), ranges.wider_window(1)),
+            (6.0, Some(Millis::from_secs(10)))
+        );
     }
 }

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use tributary_model::Metric;
+use tributary_time::{Millis, Timestamp};
 
 use super::output_sums::OutputSums;
 use super::request::{Content, SumsRequest, Target};
 use super::step_ranges::StepRanges;
-use crate::source::{AggregateOp, TimeMs};
+use crate::source::AggregateOp;
 use crate::span_series::boundaries::Boundaries;
 use crate::span_series::requested_series::RequestedSeries;
 
@@ -111,12 +112,13 @@ impl Table {
         requested.series(&family, &request.reading).len()
     }
 
-    pub(super) fn ranges(&mut self, window_ms: TimeMs) -> &Arc<StepRanges> {
-        let known = self.ranges.iter().position(|ranges| ranges.boundaries.window_ms == window_ms);
+    pub(super) fn ranges(&mut self, window: Millis) -> &Arc<StepRanges> {
+        let known = self.ranges.iter().position(|ranges| ranges.boundaries.window == window);
         let at = known.unwrap_or_else(|| {
             let SumsRequest { aggregate, reading, cutoffs, .. } = &*self.request;
-            let boundaries = Boundaries { window_ms, cutoffs: *cutoffs };
-            let complete_to = reading.complete_to.min(Some(reading.held_at.unwrap_or(TimeMs::MAX)));
+            let boundaries = Boundaries { window, cutoffs: *cutoffs };
+            let complete_to =
+                reading.complete_to.min(Some(reading.held_at.unwrap_or(Timestamp::MAX)));
             let mut ranges = StepRanges::of(
                 aggregate,
                 self.request.ranges(),
@@ -124,10 +126,10 @@ impl Table {
                 boundaries,
                 reading.fills_rollups,
             );
-            if let Some(time_ms) = reading.first_counted_ms
+            if let Some(time) = reading.first_counted
                 && self.request.has_first_counted_time()
             {
-                ranges.begin_at(time_ms);
+                ranges.begin_at(time);
             }
             self.ranges.push(Arc::new(ranges));
             self.ranges.len() - 1
@@ -155,8 +157,8 @@ impl Table {
         let columns = self.columns.len();
         let units = self.request.reading.naming.units(metric);
         let mut values = vec![0.0; self.steps];
-        for (window_ms, cells) in sums.by_width() {
-            let ranges = self.ranges(window_ms);
+        for (window, cells) in sums.by_width() {
+            let ranges = self.ranges(window);
             let differences = cells[column..].iter().step_by(columns);
             let mut integer = 0u128;
             for ((step, value), difference) in values.iter_mut().enumerate().zip(differences) {
@@ -179,8 +181,8 @@ impl Table {
         let units = self.request.reading.naming.units(Metric::Buckets);
         let steps = self.steps;
         let mut values = vec![0.0; columns.len() * steps];
-        for (window_ms, cells) in sums.by_width() {
-            let ranges = self.ranges(window_ms);
+        for (window, cells) in sums.by_width() {
+            let ranges = self.ranges(window);
             let mut running = vec![0u128; columns.len()];
             for (step, row) in cells.chunks_exact(columns.len()).take(steps).enumerate() {
                 let mut below = 0;

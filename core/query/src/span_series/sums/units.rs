@@ -81,11 +81,13 @@ impl Workload {
 #[cfg(test)]
 mod tests {
     use tributary_model::GroupId;
+    use tributary_time::Timestamp;
 
     use super::*;
 
     fn units(parallel_tasks: usize, output_bytes: usize, sizes: &[usize]) -> (usize, Vec<Unit>) {
-        let member = |output| Member { output, view: 0, time_ms: (0, 1), id: GroupId(0) };
+        let time = (Timestamp::EPOCH, Timestamp::from_ms(1));
+        let member = |output| Member { output, view: 0, time, id: GroupId(0) };
         let members = (0..).zip(sizes).flat_map(|(output, size)| vec![member(output); *size]);
         let workload =
             Workload::new(&Options { parallel_tasks, ..Options::default() }, output_bytes);

@@ -21,7 +21,7 @@ use tracing::info;
 use tributary_metadata::MetadataCommand;
 use tributary_model::Tenant;
 use tributary_query::Steps;
-use tributary_runtime::DAY_MS;
+use tributary_time::{Millis, Timestamp};
 
 use self::failure::Failure;
 use self::rule_fill::RuleFill;
@@ -48,7 +48,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(5);
 /// The tenants that are healed at the same time, so that a long backlog does not delay all others.
 const CONCURRENT_HEALINGS: usize = 2;
 /// How long a backfill is listed after it was ordered, if it has finished.
-const LISTED_MS: i64 = 7 * DAY_MS;
+const LISTED: Millis = Millis::from_days(7);
 /// The largest number of errors that a backfill keeps.
 const MAX_ERRORS: usize = 20;
 
@@ -72,10 +72,10 @@ async fn work(
             .all(&book.states)
             .filter_map(|(tenant, _, order)| Some((tenant, unpack::<Backfill>(order).ok()?)))
             .filter(|(tenant, order)| {
-                (!order.is_finished || order.ordered_ms < context.now_ms() - LISTED_MS)
+                (!order.is_finished || order.ordered_at < context.now() - LISTED)
                     && !busy.lock().contains(tenant)
             })
-            .min_by_key(|(_, order)| order.ordered_ms);
+            .min_by_key(|(_, order)| order.ordered_at);
         let Some((tenant, order)) = next else {
             sleep(4 * POLL_INTERVAL).await;
             continue;
@@ -174,18 +174,18 @@ impl BackfillTask<'_> {
     ) -> Result<(), Failure> {
         let RuleFill { scheduled, rule, .. } = fill;
         let id = scheduled.id_of(rule);
-        let step = scheduled.group.interval_ms;
-        let first_ms = scheduled.group.timestamp_at(self.order.from_ms - 1) + step;
-        let last_ms = self.await_last_timestamp(scheduled).await?;
+        let step = scheduled.group.interval;
+        let first = scheduled.group.timestamp_at(self.order.from - Millis::ONE) + step;
+        let last = self.await_last_timestamp(scheduled).await?;
         let position =
             self.order.position.filter(|(known, _)| *known == id && rule.alerting.is_none());
-        let mut start = position.map_or(first_ms, |(_, next_ms)| next_ms);
+        let mut start = position.map_or(first, |(_, next)| next);
         let mut steps = FIRST_STEPS;
         let mut retries = if self.order.heals() { HEALING_RETRIES } else { 0 };
-        while start <= last_ms {
+        while start <= last {
             let began = Instant::now();
-            let chunk = Steps { start, end: last_ms.min(start + (steps - 1) * step), step };
-            match fill.fill(chunk, chunk.end == last_ms).await {
+            let chunk = Steps { start, end: last.min(start + (steps - 1) * step), step };
+            match fill.fill(chunk, chunk.end == last).await {
                 Err(Failure::TooLarge(_)) if steps > 1 => steps /= 2,
                 Err(failure) if self.order.heals() && failure.is_fault_of_cluster() => {
                     sleep(RETRY_BACKOFF).await;
@@ -200,7 +200,8 @@ impl BackfillTask<'_> {
                         steps = MAX_STEPS.min(2 * steps);
                     }
                     start = chunk.end + step;
-                    let share = (start - first_ms) as f64 / (last_ms + step - first_ms) as f64;
+                    let share =
+                        (start - first).as_ms() as f64 / (last + step - first).as_ms() as f64;
                     self.order.permille =
                         (1000.0 * (number as f64 + share) / rule_count as f64) as u32;
                     self.order.position = Some((id, start));
@@ -218,17 +219,17 @@ impl BackfillTask<'_> {
 
     /// Returns the last timestamp to fill in, once the task of the rule group has passed it. So the
     /// two do not write the same samples at once.
-    async fn await_last_timestamp(&self, scheduled: &ScheduledGroup) -> Result<i64, Failure> {
-        let Backfill { to_ms, ordered_ms, .. } = self.order;
+    async fn await_last_timestamp(&self, scheduled: &ScheduledGroup) -> Result<Timestamp, Failure> {
+        let Backfill { to, ordered_at, .. } = self.order;
         let group = &scheduled.group;
-        let ordered_to_ms = group.timestamp_at(to_ms.min(ordered_ms - group.query_offset_ms));
-        let mut last_ms = (!self.order.heals()).then_some(ordered_to_ms);
+        let ordered_to = group.timestamp_at(to.min(ordered_at - group.query_offset));
+        let mut last = (!self.order.heals()).then_some(ordered_to);
         while self.context.rules.catalogue().get(scheduled).is_some() {
             if let Some(position) = self.context.positions.lock().get(&scheduled.key) {
                 // Later evaluations read inputs that are healed.
-                let last_ms = *last_ms.get_or_insert(position.begun_ms);
-                if position.until_ms >= last_ms {
-                    return Ok(last_ms);
+                let last = *last.get_or_insert(position.last_begun);
+                if position.until >= last {
+                    return Ok(last);
                 }
             }
             sleep(POLL_INTERVAL).await;

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::task::yield_now;
 use tributary_model::{Labels, METRIC_NAME};
 use tributary_query::{RangeSeries, Sample, Steps};
+use tributary_time::Timestamp;
 
 use super::samples::Samples;
 use crate::definition::{ALERTS_FOR_STATE, Alerting, Rule};
@@ -42,11 +43,11 @@ impl Replay {
     ) -> Result<(Samples, Vec<Alert>), EvaluationError> {
         let Steps { start, end, step } = chunk.steps;
         let found = chunk.found_by_time();
-        let advance = async |alerts: &mut Vec<Alert>, time_ms| {
+        let advance = async |alerts: &mut Vec<Alert>, time| {
             let sample =
-                |&(labels, value): &(&Labels, _)| Sample::float(labels.clone(), time_ms, value);
-            let found: Vec<_> = found.get(&time_ms).into_iter().flatten().map(sample).collect();
-            let inputs = Inputs { time_ms, ..chunk.inputs };
+                |&(labels, value): &(&Labels, _)| Sample::float(labels.clone(), time, value);
+            let found: Vec<_> = found.get(&time).into_iter().flatten().map(sample).collect();
+            let inputs = Inputs { time, ..chunk.inputs };
             inputs
                 .advance_alerts(chunk.rule, chunk.alerting, &found, alerts, &Results::default())
                 .await
@@ -62,22 +63,24 @@ impl Replay {
         };
         let mut samples = Samples::new();
         let mut missed = Vec::new();
-        for time_ms in (start..=end).step_by(step as usize) {
-            if time_ms > start {
-                advance(&mut alerts, time_ms).await?;
+        for time in
+            (start.as_ms()..=end.as_ms()).step_by(step.as_ms() as usize).map(Timestamp::from_ms)
+        {
+            if time > start {
+                advance(&mut alerts, time).await?;
             }
             let ended = alerts.extract_if(.., |alert| alert.state().is_none());
             missed.extend(ended.filter(|alert| !self.fired.remove(&alert.labels)));
             // What the chunk before has written does not show that an alert fired at its time.
-            let is_original = is_first_chunk || time_ms > start;
+            let is_original = is_first_chunk || time > start;
             for alert in &alerts {
                 let own = alert.samples();
-                let is_stored = chunk.stored_value(&own[0].0, time_ms).is_some();
+                let is_stored = chunk.stored_value(&own[0].0, time).is_some();
                 if alert.is_firing() && is_stored && is_original {
                     self.fired.insert(alert.labels.clone());
                 }
                 for (labels, value) in own {
-                    samples.entry(labels).or_default().insert(time_ms, value.into());
+                    samples.entry(labels).or_default().insert(time, value.into());
                 }
             }
             yield_now().await;
@@ -86,22 +89,22 @@ impl Replay {
         Ok((samples, missed))
     }
 
-    /// The alerts that are active at the end of the replay. `time_ms` is the time of its last
+    /// The alerts that are active at the end of the replay. `time` is the time of its last
     /// evaluation.
-    pub(super) fn present(&self, time_ms: i64) -> PresentAlerts {
+    pub(super) fn present(&self, time: Timestamp) -> PresentAlerts {
         let alerts = self.alerts.iter().flatten();
         let active = alerts.map(|alert| (alert.clone(), self.fired.contains(&alert.labels)));
-        PresentAlerts { time_ms, active: active.collect() }
+        PresentAlerts { time, active: active.collect() }
     }
 }
 
 impl Chunk<'_> {
-    fn found_by_time(&self) -> BTreeMap<i64, Vec<(&Labels, f64)>> {
+    fn found_by_time(&self) -> BTreeMap<Timestamp, Vec<(&Labels, f64)>> {
         let mut by_time = BTreeMap::<_, Vec<_>>::new();
         for series in self.found {
-            let histograms = series.histograms.iter().map(|(time_ms, _)| (*time_ms, f64::NAN));
-            for (time_ms, value) in series.points.iter().copied().chain(histograms) {
-                by_time.entry(time_ms).or_default().push((&series.labels, value));
+            let histograms = series.histograms.iter().map(|(time, _)| (*time, f64::NAN));
+            for (time, value) in series.points.iter().copied().chain(histograms) {
+                by_time.entry(time).or_default().push((&series.labels, value));
             }
         }
         by_time
@@ -110,21 +113,21 @@ impl Chunk<'_> {
     /// The alerts that were stored for the first timestamp. `found` are those that the rule finds
     /// there.
     fn first_alerts(&self, found: &[Alert]) -> Vec<Alert> {
-        let time_ms = self.steps.start;
-        let now_ms = time_ms + self.inputs.group.query_offset_ms;
+        let time = self.steps.start;
+        let now = time + self.inputs.group.query_offset;
         let found: BTreeSet<_> = found.iter().map(|alert| &alert.labels).collect();
         let states =
             self.stored.keys().filter(|labels| labels.get(METRIC_NAME) == Some(ALERTS_FOR_STATE));
         let alerts = states.filter_map(|labels| {
-            let value = self.stored_value(labels, time_ms)?;
-            let alert = Alert::from_sample(labels.clone(), value, self.alerting, now_ms);
+            let value = self.stored_value(labels, time)?;
+            let alert = Alert::from_sample(labels.clone(), value, self.alerting, now);
             (found.contains(&alert.labels) || !(self.is_shared)(labels)).then_some(alert)
         });
         alerts.collect()
     }
 
-    fn stored_value(&self, labels: &Labels, time_ms: i64) -> Option<f64> {
-        let value = self.stored.get(labels)?.get(&time_ms)?;
+    fn stored_value(&self, labels: &Labels, time: Timestamp) -> Option<f64> {
+        let value = self.stored.get(labels)?.get(&time)?;
         (!is_stale(value)).then(|| value.float())
     }
 }

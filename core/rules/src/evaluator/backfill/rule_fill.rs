@@ -8,6 +8,7 @@ use tributary_model::{Labels, METRIC_NAME, SeriesId};
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::{Error, Steps, Value};
 use tributary_store::{MatchOp, Matcher, TimeRange};
+use tributary_time::{Millis, Timestamp};
 
 use super::failure::Failure;
 use super::replay::{Chunk, Replay};
@@ -61,19 +62,19 @@ impl RuleFill<'_> {
                 );
                 let inputs = Inputs {
                     group: &scheduled.group,
-                    time_ms: chunk.end,
+                    time: chunk.end,
                     querier: &querier,
                     external: &context.rules.options.external,
                     missing: &missing,
                 };
-                let now_ms = inputs.now_ms();
+                let now = inputs.now();
                 let is_shared = &|labels: &Labels| self.is_shared(labels);
                 let found = &found[..];
                 let stored = &stored;
                 let chunk = Chunk { rule, alerting, inputs, steps, found, stored, is_shared };
                 let (samples, past) = replay.run(&chunk).await?;
                 // Once the samples are written, the alerts seem to have fired.
-                self.correct(Correction { past, present: is_last.then(|| replay.present(now_ms)) })
+                self.correct(Correction { past, present: is_last.then(|| replay.present(now)) })
                     .await?;
                 samples
             }
@@ -90,7 +91,7 @@ impl RuleFill<'_> {
 
     /// Waits for the edges that are about to send the data up to a time. Fails if the chunk must not
     /// be written.
-    async fn await_data(&self, time_ms: i64) -> Result<Absent, Failure> {
+    async fn await_data(&self, time: Timestamp) -> Result<Absent, Failure> {
         let RuleFill { context, scheduled, rule, .. } = *self;
         let mut rules = scheduled.group.rules.iter().zip(&scheduled.reads_spans);
         let reads_spans = rules.any(|(other, reads)| other.id == rule.id && *reads);
@@ -102,8 +103,8 @@ impl RuleFill<'_> {
             let freshness = context.freshness().await.for_tenant(&scheduled.tenant);
             let absent = Absent::at(
                 &Waiting {
-                    time_ms,
-                    waited_ms: i64::MAX,
+                    time,
+                    waited: Millis::MAX,
                     reads_spans,
                     follows_downtime: false,
                     is_fed_by: &is_fed_by,
@@ -138,7 +139,7 @@ impl RuleFill<'_> {
             let selection = Selection {
                 tenant: tenant.clone(),
                 matchers,
-                start: steps.start - 1,
+                start: steps.start - Millis::ONE,
                 end: steps.end,
             };
             let found = context.read(tenant, &rule.name, context.source.select(&selection)).await;
@@ -173,11 +174,11 @@ impl RuleFill<'_> {
         let gaps = context.rules.saved_state(scheduled).unwrap_or_default().gaps;
         let mut replaced = Vec::new();
         for (labels, mut old) in stored {
-            old.retain(|time_ms, _| *time_ms >= chunk.start);
+            old.retain(|time, _| *time >= chunk.start);
             let is_own = !self.is_shared(&labels) || self.has_alert_of(&labels, &wanted);
             // Elsewhere, the data from which a value was recorded may have expired since.
-            let may_vanish = |time_ms| {
-                let has_time = |gap: &Gap| (gap.from_ms..=gap.to_ms).contains(&time_ms);
+            let may_vanish = |time| {
+                let has_time = |gap: &Gap| (gap.from..=gap.to).contains(&time);
                 is_own && (self.heals || gaps.iter().any(has_time))
             };
             let id = SeriesId::from_labels(tenant, &labels);
@@ -188,11 +189,11 @@ impl RuleFill<'_> {
         }
         // The results in memory are outdated now, so their readers have to ask the shards.
         if let Some(position) = context.positions.lock().get_mut(&scheduled.key) {
-            position.complete_from_ms = None;
+            position.complete_from = None;
         }
-        let range = TimeRange { from_ms: chunk.start - 1, to_ms: chunk.end };
-        context.role.delete(tenant, &replaced, range, context.now_ms()).await??;
-        Ok(context.role.store(tenant, wanted.iter(), i64::MIN, Duration::ZERO).await??)
+        let range = TimeRange { from: chunk.start - Millis::ONE, to: chunk.end };
+        context.role.delete(tenant, &replaced, range, context.now()).await??;
+        Ok(context.role.store(tenant, wanted.iter(), Timestamp::MIN, Duration::ZERO).await??)
     }
 
     fn is_shared(&self, series: &Labels) -> bool {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tributary_model::{Labels, SampleValue};
 use tributary_query::{RangeSeries, Steps};
+use tributary_time::{Millis, Timestamp};
 
 use crate::definition::Rule;
 use crate::evaluation::{EvaluationError, Points, is_close, is_stale};
@@ -20,8 +21,8 @@ pub(super) fn recorded(
         let points = computed.stored_points();
         let labels = rule.recorded(computed.labels);
         let series = samples.entry(labels.clone()).or_default();
-        for (time_ms, value) in points {
-            if series.insert(time_ms, value).is_some() {
+        for (time, value) in points {
+            if series.insert(time, value).is_some() {
                 return Err(EvaluationError::SameLabels(labels));
             }
         }
@@ -31,10 +32,10 @@ pub(super) fn recorded(
 
 /// Adds a stale marker after each end of a series, and removes all that is outside the chunk.
 pub(super) fn finish(points: &mut Points, chunk: Steps) {
-    for time_ms in points.keys().copied().collect::<Vec<_>>() {
-        points.entry(time_ms + chunk.step).or_insert(SampleValue::STALE);
+    for time in points.keys().copied().collect::<Vec<_>>() {
+        points.entry(time + chunk.step).or_insert(SampleValue::STALE);
     }
-    points.retain(|time_ms, _| (chunk.start..=chunk.end).contains(time_ms));
+    points.retain(|time, _| (chunk.start..=chunk.end).contains(time));
 }
 
 /// Reduces the samples that a series should have to those that have to be written. Returns whether
@@ -43,26 +44,27 @@ pub(super) fn finish(points: &mut Points, chunk: Steps) {
 pub(super) fn reconcile(
     wanted: &mut Points,
     old: &Points,
-    may_vanish: impl Fn(i64) -> bool,
-    interval_ms: i64,
+    may_vanish: impl Fn(Timestamp) -> bool,
+    interval: Millis,
 ) -> bool {
     // Samples between the timestamps are those of another writer, such as a Prometheus with the
     // same rule.
-    let is_foreign =
-        old.iter().any(|(time_ms, value)| time_ms % interval_ms != 0 && !is_stale(value));
-    for (time_ms, value) in old.iter().filter(|(time_ms, _)| !may_vanish(**time_ms)) {
-        if wanted.get(time_ms).is_none_or(is_stale) {
-            wanted.insert(*time_ms, value.clone());
+    let is_foreign = old
+        .iter()
+        .any(|(time, value)| time.offset_in(interval) != Millis::ZERO && !is_stale(value));
+    for (time, value) in old.iter().filter(|(time, _)| !may_vanish(**time)) {
+        if wanted.get(time).is_none_or(is_stale) {
+            wanted.insert(*time, value.clone());
         }
     }
-    let is_right = |(time_ms, old): (&i64, &SampleValue)| match wanted
-        .get(time_ms)
+    let is_right = |(time, old): (&Timestamp, &SampleValue)| match wanted
+        .get(time)
         .filter(|new| !is_stale(new))
     {
         Some(new) => !is_stale(old) && is_close(old, new),
         None => is_stale(old),
     };
     let is_replaced = !is_foreign && !old.iter().all(is_right);
-    wanted.retain(|time_ms, _| is_replaced || !old.contains_key(time_ms));
+    wanted.retain(|time, _| is_replaced || !old.contains_key(time));
     is_replaced
 }

@@ -2,22 +2,23 @@
 
 use tributary_incidents::{ChangeKind, Incident, IncidentState, Record};
 use tributary_model::{Labels, Naming, Tenant};
+use tributary_time::{Millis, Timestamp};
 
 use crate::cluster::incidents::INCIDENTS;
 use crate::evaluation::GroupState;
-use crate::evaluator::notification::{Notification, VALID_MS, with_tenant};
+use crate::evaluator::notification::{Notification, VALID, with_tenant};
 
 /// How long after its end an incident can explain an SLO's alert. The alert fires for as long as
 /// its shorter window contains the incident.
-const SLO_WINDOW_MS: i64 = 6 * 3_600_000;
+const SLO_WINDOW: Millis = Millis::from_hours(6);
 
 /// The delay of an incident's first alert, unless it is an outage. The services of one incident get
 /// slow enough for a record one after the other, and their records are merged within this time.
-const MERGING_MS: i64 = 2 * 60_000;
+const MERGING: Millis = Millis::from_mins(2);
 
 /// Whether the first alert of an incident that goes on can be sent.
-pub(super) fn is_due(incident: &Incident, now_ms: i64) -> bool {
-    is_outage(incident) || now_ms >= incident.found_at + MERGING_MS
+pub(super) fn is_due(incident: &Incident, now: Timestamp) -> bool {
+    is_outage(incident) || now >= incident.found_at + MERGING
 }
 
 fn is_outage(incident: &Incident) -> bool {
@@ -40,7 +41,7 @@ pub(super) fn notification(
     record: &Record,
     tenant: &Tenant,
     url: &str,
-    now_ms: i64,
+    now: Timestamp,
 ) -> Notification {
     let Incident { id, root, text, since, until, state, revisions, impact, .. } = &record.incident;
     let list = |names: &std::collections::BTreeSet<String>| {
@@ -62,8 +63,8 @@ pub(super) fn notification(
         tenant: tenant.clone(),
         labels: with_tenant(record.alert_labels.clone(), tenant, |_| false),
         annotations,
-        starts_ms: *since,
-        ends_ms: until.unwrap_or(now_ms + VALID_MS),
+        starts_at: *since,
+        ends_at: until.unwrap_or(now + VALID),
         query: format!("{INCIDENTS}{{incident=\"{id}\"}}"),
     }
 }
@@ -74,11 +75,10 @@ pub(in crate::evaluator) fn link_slo_alerts(
     state: &mut GroupState,
     records: &[Record],
     naming: &Naming,
-    now_ms: i64,
+    now: Timestamp,
 ) {
     let is_recent = |record: &&Record| {
-        !record.is_withdrawn()
-            && record.incident.until.is_none_or(|until| until > now_ms - SLO_WINDOW_MS)
+        !record.is_withdrawn() && record.incident.until.is_none_or(|until| until > now - SLO_WINDOW)
     };
     let mut records: Vec<_> = records.iter().filter(is_recent).collect();
     records.sort_by(|a, b| a.order(b));

@@ -8,19 +8,20 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info, warn};
-use tributary_incidents::{Present, Priority, Progress, Reader, STEP_MS, Watcher};
+use tributary_incidents::{Present, Priority, Progress, Reader, STEP, Watcher};
 use tributary_metadata::DocumentChanges;
 use tributary_model::{FeedKind, Tenant};
 use tributary_query::source::SourceError;
 use tributary_query::span_series::EdgeWatermark;
 use tributary_runtime::poll_off_runtime;
+use tributary_time::{Millis, Timestamp};
 
 use super::alerts::{alert_labels, is_due, notification};
-use super::present::{SETTLE_MS, present};
+use super::present::{SETTLE, present};
 use crate::cluster::document::{Kind, pack};
 use crate::evaluator::context::Context;
 use crate::evaluator::metrics::ExaminationMetrics;
-use crate::evaluator::notification::VALID_MS;
+use crate::evaluator::notification::VALID;
 use crate::evaluator::readiness::Delay;
 use crate::evaluator::role::{Deposed, RoleCheck};
 use crate::slo::Objectives;
@@ -47,7 +48,7 @@ const GROWING_PAUSE_FACTOR: u32 = 40;
 /// must not suspend the checks for hours.
 const MAX_CHECK_PAUSE: Duration = Duration::from_secs(15 * 60);
 /// How long the checks wait for the next step to confirm again that the history is unchanged.
-const UNCHANGED_PAUSE: Duration = Duration::from_millis(3 * STEP_MS as u64 / 2);
+const UNCHANGED_PAUSE: Duration = Millis::from_ms(3 * STEP.as_ms() / 2).to_duration();
 /// The size of a tenant's state from which on its search runs off the async runtime. A search with
 /// less state computes too briefly to be worth a thread of its own.
 const LARGE_STATE_BYTES: usize = 256 << 10;
@@ -56,7 +57,7 @@ const LARGE_STATE_BYTES: usize = 256 << 10;
 const YOUNG: Duration = Duration::from_secs(60);
 /// An alert is repeated for this long after it was last known to fire: as resolved, in case an
 /// Alertmanager was unreachable, or as firing, while the search fails.
-const REPEATED_MS: i64 = 15 * 60_000;
+const REPEATED: Millis = Millis::from_mins(15);
 const NO_ALERTMANAGER: &str =
     "notify_incidents is on, but this tenant has no Alertmanager: add one to rules.alertmanagers";
 
@@ -69,10 +70,10 @@ pub(in crate::evaluator) struct IncidentTask {
     /// The error of the last read, if it has failed.
     error: Option<String>,
     /// The incidents whose alerts have fired lately, with the time at which they last did.
-    firing_ms: BTreeMap<String, i64>,
+    last_firing: BTreeMap<String, Timestamp>,
     /// An incident fires only if it shows after this time. After a downtime or a restore, the
     /// Alertmanagers have resolved all alerts, and a record may only seem to go on.
-    shown_after_ms: i64,
+    shown_after: Timestamp,
     /// Whether all shards could be read a moment ago.
     has_all_shards: bool,
     began: Instant,
@@ -101,18 +102,18 @@ impl IncidentTask {
         let firing = watcher
             .records()
             .filter(|record| record.is_ongoing() && !record.alert_labels.is_empty());
-        let firing_ms =
-            firing.map(|record| (record.incident.id.clone(), context.now_ms())).collect();
-        let were_resolved = context.now_ms() - saved.examined_ms > VALID_MS;
-        let shown_after_ms = if were_resolved { context.now_ms() - 2 * STEP_MS } else { i64::MIN };
+        let last_firing =
+            firing.map(|record| (record.incident.id.clone(), context.now())).collect();
+        let were_resolved = context.now() - saved.examined_to > VALID;
+        let shown_after = if were_resolved { context.now() - 2 * STEP } else { Timestamp::MIN };
         let mut task = IncidentTask {
             context,
             tenant,
             watcher,
             saved,
             error: None,
-            firing_ms,
-            shown_after_ms,
+            last_firing,
+            shown_after,
             has_all_shards: false,
             began: Instant::now(),
             check_at: [Instant::now(); 2],
@@ -138,9 +139,8 @@ impl IncidentTask {
             } else if let Some((_, work)) = next.iter().find(|(at, _)| now >= *at) {
                 task.work(*work).await?;
             } else {
-                let until_due_ms = present.end_ms + STEP_MS + SETTLE_MS - task.context.now_ms();
-                let due_at =
-                    now + POLL_INTERVAL.max(Duration::from_millis(until_due_ms.max(0) as u64));
+                let until_due = present.end + STEP + SETTLE - task.context.now();
+                let due_at = now + POLL_INTERVAL.max(until_due.to_duration());
                 sleep_until(next.iter().map(|(at, _)| *at).fold(due_at, Instant::min)).await;
             }
         }
@@ -163,7 +163,7 @@ impl IncidentTask {
         freshness.edges = edges.collect();
         let mut members = metadata.edges.clone();
         members.retain(|_, edge| metadata.may_feed(edge, &self.tenant));
-        is_read.then(|| present(&freshness, &members, self.context.now_ms()))
+        is_read.then(|| present(&freshness, &members, self.context.now()))
     }
 
     /// The work that waits, the most important first, each with the time from which on it is due.
@@ -211,7 +211,7 @@ impl IncidentTask {
         let revision = self.context.source.history_revision(&self.tenant);
         let revision = if is_complete { revision } else { None };
         let now = Instant::now();
-        if self.watcher.confirm_history(revision, self.context.now_ms()) {
+        if self.watcher.confirm_history(revision, self.context.now()) {
             if self.began.elapsed() > YOUNG {
                 self.unchanged_until = now + UNCHANGED_PAUSE;
             }
@@ -225,7 +225,7 @@ impl IncidentTask {
     async fn work(&mut self, work: Work<'_>) -> Result<(), Deposed> {
         self.watcher.limit_memory(self.memory_share_bytes());
         let IncidentTask { context, tenant, watcher, .. } = self;
-        let now_ms = context.now_ms();
+        let now = context.now();
         let is_brief = match work {
             Work::Follow(present) => {
                 // After a start, the state is still to be read.
@@ -233,7 +233,7 @@ impl IncidentTask {
                     0 => !watcher.progress().has_data(),
                     bytes => bytes < LARGE_STATE_BYTES,
                 };
-                is_small && present.end_ms - watcher.progress().examined_ms <= 2 * STEP_MS
+                is_small && present.end - watcher.progress().examined_to <= 2 * STEP
             }
             Work::CheckHistory(_) => true,
             Work::Replay(_) => false,
@@ -248,14 +248,14 @@ impl IncidentTask {
             tenant,
             naming: &context.rules.options.naming,
             matchers: Vec::new(),
-            complete_to_ms: now_ms,
+            complete_to: now,
             warnings: Default::default(),
         };
         let (origin, reads): (_, BoxFuture<'_, Result<(), SourceError>>) = match work {
             Work::Follow(present) => ("incidents", Box::pin(watcher.follow(&reader, present))),
             Work::CheckHistory(priority) => {
                 let revision = source.history_revision(tenant);
-                let check = watcher.check_history(&reader, priority, revision, now_ms);
+                let check = watcher.check_history(&reader, priority, revision, now);
                 ("late data for incidents", Box::pin(check))
             }
             Work::Replay(priority) => {
@@ -318,7 +318,7 @@ impl IncidentTask {
             progress.problem = NO_ALERTMANAGER.into();
         }
         let metrics = ExaminationMetrics {
-            examined_ms: progress.examined_ms,
+            examined_to: progress.examined_to,
             ongoing: watcher.records().filter(|record| record.is_ongoing()).count(),
             bytes: watcher.heap_bytes(),
         };
@@ -334,8 +334,8 @@ impl IncidentTask {
             return Ok(());
         }
         // A task that catches up has further work waiting.
-        let is_current = context.now_ms() - self.saved.examined_ms < 2 * STEP_MS + SETTLE_MS;
-        let linger = if is_current { context.linger(STEP_MS) } else { Duration::ZERO };
+        let is_current = context.now() - self.saved.examined_to < 2 * STEP + SETTLE;
+        let linger = if is_current { context.linger(STEP) } else { Duration::ZERO };
         context.role.save_soon(states, linger).await
     }
 
@@ -346,7 +346,7 @@ impl IncidentTask {
 
     /// Marks the alerts of ongoing incidents as firing, and saves the labels of new ones.
     async fn fire(&mut self) -> Result<(), Deposed> {
-        let now_ms = self.context.now_ms();
+        let now = self.context.now();
         let notifies =
             self.wants_notifications() && self.context.alertmanagers.has_any_for(&self.tenant);
         let mut new = Vec::new();
@@ -354,11 +354,9 @@ impl IncidentTask {
             let incident = &record.incident;
             let is_new = record.alert_labels.is_empty();
             if !notifies {
-                self.firing_ms.remove(&incident.id);
-            } else if record.last_ms() > self.shown_after_ms
-                && (!is_new || is_due(incident, now_ms))
-            {
-                self.firing_ms.insert(incident.id.clone(), now_ms);
+                self.last_firing.remove(&incident.id);
+            } else if record.last_seen() > self.shown_after && (!is_new || is_due(incident, now)) {
+                self.last_firing.insert(incident.id.clone(), now);
                 if is_new {
                     new.push((incident.id.clone(), alert_labels(incident)));
                 }
@@ -373,15 +371,14 @@ impl IncidentTask {
 
     /// Sends the alerts that fire, and the ends of those that did.
     fn send_alerts(&mut self) {
-        let now_ms = self.context.now_ms();
-        self.firing_ms.retain(|_, firing_ms| now_ms - *firing_ms < REPEATED_MS);
+        let now = self.context.now();
+        self.last_firing.retain(|_, last_firing| now - *last_firing < REPEATED);
         let url = &self.context.rules.options.external.url;
         let due = self.watcher.records().filter(|record| {
-            self.firing_ms.contains_key(&record.incident.id)
-                && (!record.is_ongoing() || record.last_ms() > self.shown_after_ms)
+            self.last_firing.contains_key(&record.incident.id)
+                && (!record.is_ongoing() || record.last_seen() > self.shown_after)
         });
-        let due: Vec<_> =
-            due.map(|record| notification(record, &self.tenant, url, now_ms)).collect();
+        let due: Vec<_> = due.map(|record| notification(record, &self.tenant, url, now)).collect();
         let role: Arc<dyn RoleCheck> = Arc::new(self.context.role.clone());
         self.context.alertmanagers.notify(&role, &due);
     }

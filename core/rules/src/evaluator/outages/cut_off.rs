@@ -8,21 +8,22 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tributary_model::{Feed, FeedKind, Labels, Tenant, rfc3339};
 use tributary_query::span_series::EdgeWatermark;
+use tributary_time::{Millis, Timestamp};
 
 use crate::definition::ALERT_NAME;
 use crate::evaluator::context::Context;
-use crate::evaluator::notification::{Notification, RESEND_MS, VALID_MS, with_tenant};
-use crate::evaluator::readiness::{PATIENCE_MS, late_edges};
+use crate::evaluator::notification::{Notification, RESEND, VALID, with_tenant};
+use crate::evaluator::readiness::{PATIENCE, late_edges};
 use crate::evaluator::role::{Deposed, RoleCheck};
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// The lag of an edge at which its tenants are told. A restart of its machine takes less.
-const CUT_OFF_MS: i64 = 2 * 60_000;
+const CUT_OFF: Millis = Millis::from_mins(2);
 /// The most services or jobs that an alert names.
 const MAX_NAMES: usize = 50;
 
 /// The alerts that fire, by their tenant and region, each with the time at which it was last sent.
-type Sent = BTreeMap<(Tenant, String), (Notification, i64)>;
+type Sent = BTreeMap<(Tenant, String), (Notification, Timestamp)>;
 
 pub(in crate::evaluator) async fn watch_edges(context: Arc<Context>) -> Result<(), Deposed> {
     let role: Arc<dyn RoleCheck> = Arc::new(context.role.clone());
@@ -30,13 +31,13 @@ pub(in crate::evaluator) async fn watch_edges(context: Arc<Context>) -> Result<(
     loop {
         sleep(LOOK_EVERY).await;
         let freshness = context.freshness().await;
-        let now_ms = context.now_ms();
+        let now = context.now();
         let mut late: Vec<_> = late_edges(&freshness).cloned().collect();
-        super::note(&context, &late, now_ms).await?;
+        super::note(&context, &late, now).await?;
         // All edges seem late just after the cluster was down, and while a shard is.
-        if now_ms - context.began_ms >= PATIENCE_MS && freshness.has_all_shards {
-            late.retain(|edge| (0..now_ms - CUT_OFF_MS).contains(&edge.watermark_ms));
-            let due = take_due(&mut sent, alerts(&context, &late), now_ms);
+        if now - context.began_at >= PATIENCE && freshness.has_all_shards {
+            late.retain(|edge| (Timestamp::EPOCH..now - CUT_OFF).contains(&edge.watermark));
+            let due = take_due(&mut sent, alerts(&context, &late), now);
             context.alertmanagers.notify(&role, &due);
         }
     }
@@ -50,7 +51,7 @@ fn alerts(
     let catalogue = context.catalogue.borrow().clone();
     let mut sites = BTreeMap::<_, Vec<_>>::new();
     // The tenants of an edge of release 0.1.0 are not known.
-    for edge in cut_off.iter().filter(|edge| edge.feed.max_lag_ms.is_some()) {
+    for edge in cut_off.iter().filter(|edge| edge.feed.max_lag.is_some()) {
         let Some(member) = metadata.edges.get(&edge.edge.to_string()) else { continue };
         for tenant in catalogue.tenants().filter(|tenant| edge.feed.includes(tenant)) {
             sites.entry((tenant.clone(), member.region.clone())).or_default().push(edge);
@@ -69,8 +70,8 @@ fn alert(tenant: &Tenant, region: &str, edges: &[&EdgeWatermark], calls: &str) -
         let values = series.map(|series| series.get(label)).collect::<Option<Vec<_>>>();
         values.map_or("too many to list".into(), |values| list(values.into_iter().flatten()))
     };
-    let since_ms = edges.iter().map(|edge| edge.watermark_ms).min().unwrap_or_default();
-    let since = rfc3339::format(since_ms);
+    let complete_to = edges.iter().map(|edge| edge.watermark).min().unwrap_or_default();
+    let since = rfc3339::format(complete_to);
     let edge_names = list(edges.iter().map(|edge| &edge.name));
     let labels = [(ALERT_NAME, "TributarySiteCutOff"), ("severity", "warning"), ("region", region)];
     let annotations = [
@@ -89,8 +90,8 @@ fn alert(tenant: &Tenant, region: &str, edges: &[&EdgeWatermark], calls: &str) -
         tenant: tenant.clone(),
         labels: with_tenant(Labels::from_pairs(labels), tenant, |_| false),
         annotations: Labels::from_pairs(annotations),
-        starts_ms: since_ms + CUT_OFF_MS,
-        ends_ms: 0,
+        starts_at: complete_to + CUT_OFF,
+        ends_at: Timestamp::EPOCH,
         query: format!("sum by (region) (rate({calls}[1m]))"),
     }
 }
@@ -108,17 +109,17 @@ fn list<'a>(names: impl Iterator<Item = &'a String>) -> String {
 fn take_due(
     sent: &mut Sent,
     firing: BTreeMap<(Tenant, String), Notification>,
-    now_ms: i64,
+    now: Timestamp,
 ) -> Vec<Notification> {
     let ended = sent.extract_if(.., |site, _| !firing.contains_key(site));
     let mut due: Vec<_> =
-        ended.map(|(_, (alert, _))| Notification { ends_ms: now_ms, ..alert }).collect();
+        ended.map(|(_, (alert, _))| Notification { ends_at: now, ..alert }).collect();
     for (site, alert) in firing {
         let known = sent.get(&site);
-        if known.is_none_or(|(_, sent_ms)| !(0..RESEND_MS).contains(&(now_ms - sent_ms))) {
-            let starts_ms = known.map_or(alert.starts_ms, |(known, _)| known.starts_ms);
-            let alert = Notification { starts_ms, ends_ms: now_ms + VALID_MS, ..alert };
-            sent.insert(site, (alert.clone(), now_ms));
+        if known.is_none_or(|(_, sent_at)| !(Millis::ZERO..RESEND).contains(&(now - *sent_at))) {
+            let starts_at = known.map_or(alert.starts_at, |(known, _)| known.starts_at);
+            let alert = Notification { starts_at, ends_at: now + VALID, ..alert };
+            sent.insert(site, (alert.clone(), now));
             due.push(alert);
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tributary_query::span_series::EdgeWatermark;
+use tributary_time::Millis;
 
 use crate::cluster::backfill::{Backfill, Outages};
 use crate::cluster::scheduled_group::ScheduledGroup;
@@ -38,7 +39,7 @@ pub(in crate::evaluator) fn missing_data<'a>(
         let id = scheduled.id_of(rule);
         let running = running
             .iter()
-            .filter(|_| !healing.done.contains(&id) && lineages().input_delay_ms(id).is_some());
+            .filter(|_| !healing.done.contains(&id) && lineages().input_delay(id).is_some());
         let edges = late.iter().chain(&waiting).chain(running);
         let edges = edges.filter_map(|edge| late_edge(context, edge, scheduled, rule)).collect();
         missing.insert(rule.id, MissingData { edges, holds_alerts: false });
@@ -66,10 +67,10 @@ pub(in crate::evaluator) fn as_watermarks(
     outages: &Outages,
 ) -> Vec<EdgeWatermark> {
     let metadata = context.rules.cluster.metadata();
-    let edges = outages.iter().map(|(&edge, &watermark_ms)| EdgeWatermark {
+    let edges = outages.iter().map(|(&edge, &watermark)| EdgeWatermark {
         edge,
         name: metadata.edge_name(edge),
-        watermark_ms,
+        watermark,
         is_awaited: true,
         feed: metadata.feed(edge),
     });
@@ -90,9 +91,9 @@ fn late_edge(
     let lineages = catalogue.lineages(&scheduled.tenant);
     let fed =
         lineages.fed(scheduled.id_of(rule), &edge.feed, &context.rules.views(&scheduled.tenant));
-    let EdgeWatermark { name, watermark_ms, .. } = edge.clone();
+    let EdgeWatermark { name, watermark, .. } = edge.clone();
     // Samples are ahead of the watermark by the edge's usual lag.
-    let reach_ms = i64::from(edge.feed.max_lag_ms.unwrap_or(0))
-        + lineages.input_delay_ms(scheduled.id_of(rule)).unwrap_or(0);
-    (!fed.is_empty()).then_some(LateEdge { name, watermark_ms, reach_ms, fed })
+    let reach = edge.feed.max_lag.unwrap_or(Millis::ZERO)
+        + lineages.input_delay(scheduled.id_of(rule)).unwrap_or(Millis::ZERO);
+    (!fed.is_empty()).then_some(LateEdge { name, watermark, reach, fed })
 }

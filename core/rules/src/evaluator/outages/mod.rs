@@ -14,6 +14,7 @@ mod healing;
 mod lack;
 
 use tributary_query::span_series::EdgeWatermark;
+use tributary_time::{Millis, Timestamp};
 
 pub(super) use self::cut_off::watch_edges;
 pub(super) use self::healing::Healer;
@@ -25,14 +26,14 @@ use crate::cluster::document::pack;
 
 /// How long an outage can have lasted when it is first noticed. An edge with an older watermark is
 /// new, or was not waited for, and the data from which older values were recorded may have expired.
-const MAX_UNNOTICED_MS: i64 = 10 * 60_000;
+const MAX_UNNOTICED: Millis = Millis::from_mins(10);
 
-/// Records an outage for each of the `late` edges, which are late at `time_ms`, and saves the
+/// Records an outage for each of the `late` edges, which are late at `time`, and saves the
 /// outages if they have changed.
 pub(super) async fn note(
     context: &Context,
     late: &[EdgeWatermark],
-    time_ms: i64,
+    time: Timestamp,
 ) -> Result<(), Deposed> {
     if late.is_empty() {
         return Ok(());
@@ -41,9 +42,9 @@ pub(super) async fn note(
     let mut has_changed = false;
     for edge in late {
         // After a downtime, rules catch up on timestamps that are older than the first note.
-        let from_ms = edge.watermark_ms.max(time_ms - MAX_UNNOTICED_MS);
-        if outages.get(&edge.edge).is_none_or(|known_ms| from_ms < *known_ms) {
-            outages.insert(edge.edge, from_ms);
+        let from = edge.watermark.max(time - MAX_UNNOTICED);
+        if outages.get(&edge.edge).is_none_or(|known| from < *known) {
+            outages.insert(edge.edge, from);
             has_changed = true;
         }
     }

@@ -1,6 +1,7 @@
 //! The metrics of one target of remote write.
 
 use tributary_runtime::{Gauge, Metric, metric_specs, metrics};
+use tributary_time::{Millis, Timestamp};
 
 metrics! {
     #[derive(Default)]
@@ -32,10 +33,11 @@ metric_specs! {
 }
 
 impl TargetMetrics {
-    pub(crate) fn collect(&self, target: &str, now_ms: i64) -> Vec<Metric> {
-        let behind_ms = (now_ms - self.sent_until_ms.get() as i64).max(0);
+    pub(crate) fn collect(&self, target: &str, now: Timestamp) -> Vec<Metric> {
+        let sent_until = Timestamp::from_ms(self.sent_until_ms.get() as i64);
+        let behind = (now - sent_until).max(Millis::ZERO);
         let mut metrics = self.read(&[target]);
-        metrics.push(LAG.with_value(&[target], behind_ms as f64 / 1000.0));
+        metrics.push(LAG.with_value(&[target], behind.as_secs_f64()));
         metrics
     }
 }

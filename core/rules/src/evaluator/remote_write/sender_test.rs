@@ -9,13 +9,14 @@ use tributary_edge::remote_write::{Decoder, SeriesChecks, WriteMessage, decompre
 use tributary_model::{Labels, SeriesId, Tenant};
 use tributary_prometheus::Version;
 use tributary_receivers::WriteFormat;
+use tributary_time::{Millis, Timestamp};
 
 use super::*;
 use crate::RemoteWriteClient;
 use crate::evaluator::remote_write::suspects::PROBES;
 
 const SERIES: usize = 1000;
-const NOW_MS: i64 = 20_000 * 86_400_000;
+const NOW: Timestamp = Timestamp::from_secs(20_000 * 86_400);
 
 #[derive(Clone, Copy, Default, PartialEq)]
 enum Kind {
@@ -32,7 +33,7 @@ enum Kind {
 struct Receiver {
     kind: Kind,
     bad: Mutex<BTreeSet<SeriesId>>,
-    stored: Mutex<BTreeMap<SeriesId, Vec<i64>>>,
+    stored: Mutex<BTreeMap<SeriesId, Vec<Timestamp>>>,
     requests: Mutex<usize>,
 }
 
@@ -41,7 +42,7 @@ impl RemoteWriteClient for Receiver {
     async fn send(&self, body: Bytes, _samples: u64) -> Outcome {
         *self.requests.lock() += 1;
         let account = Access::default().account(&Tenant::default());
-        let checks = SeriesChecks::new(&account, &Limits::default(), NOW_MS, Duration::MAX);
+        let checks = SeriesChecks::new(&account, &Limits::default(), NOW, Duration::MAX);
         let format = WriteFormat { is_version_2: false, is_zstd: false };
         let bytes = decompress(format, &body, &mut ()).unwrap();
         let message = WriteMessage::new(format, &bytes, &mut ()).unwrap();
@@ -96,7 +97,8 @@ fn id(index: usize) -> SeriesId {
 
 /// Two samples of each series.
 fn request(series: Range<usize>, chunk: i64) -> Vec<SeriesPoints> {
-    let points = [0, 1].map(|index| (NOW_MS - 100 + 2 * chunk + index, 1.0_f64.into()));
+    let points =
+        [0, 1].map(|index| (NOW + Millis::from_ms(2 * chunk + index - 100), 1.0_f64.into()));
     series.map(|index| (labels(index), points.to_vec())).collect()
 }
 

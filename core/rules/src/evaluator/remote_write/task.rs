@@ -10,7 +10,8 @@ use tributary_prometheus::{SeriesPoints, divide_into_requests};
 use tributary_proto::EdgeId;
 use tributary_query::source::{Selection, Series, SeriesSource, SourceError};
 use tributary_query::span_series::{EdgeWatermark, FedSeries};
-use tributary_runtime::{DAY_MS, MAX_CLOCK_OFFSET_MS};
+use tributary_runtime::MAX_CLOCK_OFFSET;
+use tributary_time::{Millis, Timestamp};
 
 use super::metrics::TargetMetrics;
 use super::sender::{Known, Sender};
@@ -26,9 +27,9 @@ use crate::evaluator::role::Deposed;
 /// all replicas have it.
 const SEND_EVERY: Duration = Duration::from_secs(10);
 /// The longest range of time that is read at once.
-const MAX_CHUNK_MS: i64 = 10 * 60_000;
+const MAX_CHUNK: Millis = Millis::from_mins(10);
 /// The length at which a chunk that is too large is no longer halved.
-const MIN_CHUNK_MS: i64 = 1000;
+const MIN_CHUNK: Millis = Millis::SECOND;
 /// The number of samples below which a chunk is followed by a longer one.
 const SMALL_CHUNK_SAMPLES: usize = 250_000;
 const REQUEST_SAMPLES: usize = 2000;
@@ -40,10 +41,10 @@ pub(crate) struct TargetTask {
     sender: Sender,
     key: Key,
     position: TargetPosition,
-    /// The values of `sent_ms` that are not settled yet, each with the time at which it was
+    /// The values of `sent_until` that are not settled yet, each with the time at which it was
     /// reached.
-    unsettled: VecDeque<(Instant, i64)>,
-    chunk_ms: i64,
+    unsettled: VecDeque<(Instant, Timestamp)>,
+    chunk_length: Millis,
 }
 
 impl TargetTask {
@@ -60,21 +61,22 @@ impl TargetTask {
             .states
             .get(&key)
             .and_then(|saved| unpack(saved).ok());
-        let now_ms = context.now_ms();
+        let now = context.now();
         let position = saved.unwrap_or(TargetPosition {
-            sent_ms: now_ms,
+            sent_until: now,
             chunk: None,
-            settled_ms: now_ms,
-            abandoned_ms: now_ms,
+            settled_until: now,
+            abandoned_until: now,
         });
         let metrics = Arc::new(TargetMetrics::default());
-        metrics.sent_until_ms.set(position.sent_ms as u64);
+        metrics.sent_until_ms.set(position.sent_until.as_ms() as u64);
         context.metrics.targets.lock().insert(target.name.clone(), metrics.clone());
         let sender = Sender::new(target, metrics);
         let unsettled = VecDeque::new();
-        let mut task = TargetTask { context, sender, key, position, unsettled, chunk_ms: 60_000 };
+        let mut task =
+            TargetTask { context, sender, key, position, unsettled, chunk_length: Millis::MINUTE };
         if !task.sender.target.resend.is_zero() {
-            task.position.sent_ms = task.position.settled_ms;
+            task.position.sent_until = task.position.settled_until;
             task.position.chunk = None;
         }
         task.save().await?;
@@ -82,27 +84,29 @@ impl TargetTask {
             task.return_from_the_future();
             let complete = task.complete_until().await;
             sleep(SEND_EVERY).await;
-            let Some((until_ms, late_edges)) = complete else { continue };
-            while task.position.sent_ms < until_ms && task.send_chunk(until_ms, &late_edges).await?
-            {
-            }
+            let Some((until, late_edges)) = complete else { continue };
+            while task.position.sent_until < until && task.send_chunk(until, &late_edges).await? {}
         }
     }
 
     /// Goes on with the present if the cluster time was ahead, instead of waiting for that time.
     fn return_from_the_future(&mut self) {
-        let now_ms = self.context.now_ms();
-        let TargetPosition { sent_ms, settled_ms, .. } = self.position;
-        if sent_ms > now_ms.saturating_add_unsigned(MAX_CLOCK_OFFSET_MS) {
-            let sent_ms = settled_ms.min(now_ms);
-            self.position =
-                TargetPosition { sent_ms, chunk: None, settled_ms: sent_ms, abandoned_ms: now_ms };
+        let now = self.context.now();
+        let TargetPosition { sent_until, settled_until, .. } = self.position;
+        if sent_until > now.saturating_add(MAX_CLOCK_OFFSET) {
+            let sent_until = settled_until.min(now);
+            self.position = TargetPosition {
+                sent_until,
+                chunk: None,
+                settled_until: sent_until,
+                abandoned_until: now,
+            };
             self.unsettled.clear();
         }
     }
 
     /// The time up to which samples can be sent, and the edges that are not waited for any longer.
-    async fn complete_until(&self) -> Option<(i64, BTreeSet<EdgeId>)> {
+    async fn complete_until(&self) -> Option<(Timestamp, BTreeSet<EdgeId>)> {
         let context = &self.context;
         let target = &self.sender.target;
         let freshness = context.freshness().await.for_tenant(&target.tenant);
@@ -111,20 +115,19 @@ impl TargetTask {
             return None;
         }
         let catalogue = context.rules.catalogue();
-        let now_ms = context.now_ms();
+        let now = context.now();
         let healing = context.rules.healing(&target.tenant);
         let unhealed = outages::unhealed(context, &healing);
-        let mut limits_ms = Vec::new();
+        let mut limits = Vec::new();
         for scheduled in catalogue.groups_of(&target.tenant) {
             let is_selected =
                 |rule: &&Rule| target.selectors.iter().any(|selector| rule.may_match(selector));
             for rule in scheduled.group.rules.iter().filter(is_selected) {
-                let stored_ms =
-                    context.positions.lock().get(&scheduled.key).map(|own| own.until_ms);
-                limits_ms.push(stored_ms.unwrap_or(i64::MIN));
+                let stored = context.positions.lock().get(&scheduled.key).map(|own| own.until);
+                limits.push(stored.unwrap_or(Timestamp::MIN));
                 let edges = unhealed(scheduled.id_of(rule)).into_iter();
                 let edges = edges.filter(|edge| outages::feeds(context, edge, scheduled, rule));
-                limits_ms.extend(edges.map(|edge| edge.watermark_ms - 1));
+                limits.extend(edges.map(|edge| edge.watermark - Millis::ONE));
             }
         }
         let is_awaited = |edge: &&EdgeWatermark| {
@@ -143,38 +146,40 @@ impl TargetTask {
         // A group that begins in the next window has a sample at the end of this one. So the
         // watermark must be beyond the time.
         let awaited = freshness.edges.iter().filter(is_awaited);
-        limits_ms.extend(awaited.map(|edge| edge.watermark_ms.saturating_sub(1)));
-        let [latest_ms, earliest_ms] =
-            [target.delay, target.max_wait].map(|age| now_ms - age.as_millis() as i64);
+        limits.extend(awaited.map(|edge| edge.watermark.saturating_sub(Millis::ONE)));
+        let [latest, earliest] =
+            [target.delay, target.max_wait].map(|age| now - Millis::from_duration(age));
         // After the cluster was down, edges and rules need some time to catch up.
-        let earliest_ms = if earliest_ms < context.began_ms { i64::MIN } else { earliest_ms };
-        let until_ms =
-            limits_ms.into_iter().min().unwrap_or(latest_ms).max(earliest_ms).min(latest_ms);
-        let late_edges = freshness.edges.iter().filter(|edge| edge.watermark_ms <= until_ms);
-        Some((until_ms, late_edges.map(|edge| edge.edge).collect()))
+        let earliest = if earliest < context.began_at { Timestamp::MIN } else { earliest };
+        let until = limits.into_iter().min().unwrap_or(latest).max(earliest).min(latest);
+        let late_edges = freshness.edges.iter().filter(|edge| edge.watermark <= until);
+        Some((until, late_edges.map(|edge| edge.edge).collect()))
     }
 
-    /// Reads and sends the next chunk, up to `until_ms` at most. Returns false if the read has
+    /// Reads and sends the next chunk, up to `until` at most. Returns false if the read has
     /// failed, so that it is better to wait.
     async fn send_chunk(
         &mut self,
-        until_ms: i64,
+        until: Timestamp,
         late_edges: &BTreeSet<EdgeId>,
     ) -> Result<bool, Deposed> {
-        let TargetPosition { sent_ms, abandoned_ms, .. } = self.position;
+        let TargetPosition { sent_until, abandoned_until, .. } = self.position;
         // A request must not have new samples of a series together with known ones, for which the
         // target may reject it.
-        let until_ms = if sent_ms < abandoned_ms { until_ms.min(abandoned_ms) } else { until_ms };
+        let until = if sent_until < abandoned_until { until.min(abandoned_until) } else { until };
         let mut was_begun = self.position.chunk.is_some();
-        let (end_ms, done) =
-            self.position.chunk.clone().unwrap_or((until_ms.min(sent_ms + self.chunk_ms), None));
-        let mut series = match self.read(sent_ms, end_ms, late_edges).await {
+        let (end, done) = self
+            .position
+            .chunk
+            .clone()
+            .unwrap_or((until.min(sent_until + self.chunk_length), None));
+        let mut series = match self.read(sent_until, end, late_edges).await {
             Ok(series) => series,
-            Err(SourceError::TooMuch(_)) if end_ms - sent_ms > MIN_CHUNK_MS => {
-                self.chunk_ms = (end_ms - sent_ms) / 2;
+            Err(SourceError::TooMuch(_)) if end - sent_until > MIN_CHUNK => {
+                self.chunk_length = (end - sent_until) / 2;
                 let begun = self.position.chunk.take();
-                self.position.abandoned_ms =
-                    begun.map_or(abandoned_ms, |(end_ms, _)| end_ms.max(abandoned_ms));
+                self.position.abandoned_until =
+                    begun.map_or(abandoned_until, |(end, _)| end.max(abandoned_until));
                 return Ok(true);
             }
             Err(error) => {
@@ -183,23 +188,26 @@ impl TargetTask {
             }
         };
         if series.iter().map(|(_, points)| points.len()).sum::<usize>() < SMALL_CHUNK_SAMPLES {
-            self.chunk_ms = MAX_CHUNK_MS.min(2 * self.chunk_ms);
+            self.chunk_length = MAX_CHUNK.min(2 * self.chunk_length);
         }
         series.retain(|(labels, _)| Some(labels) > done.as_ref());
         let mut done = done;
         self.sender.begin_chunk();
         let requests: Vec<_> = divide_into_requests(&series, REQUEST_SAMPLES).collect();
         for round in requests.chunks(ROUND_REQUESTS) {
-            let known =
-                if was_begun || sent_ms < abandoned_ms { Known::Part } else { Known::Nothing };
-            self.position.chunk = Some((end_ms, done));
+            let known = if was_begun || sent_until < abandoned_until {
+                Known::Part
+            } else {
+                Known::Nothing
+            };
+            self.position.chunk = Some((end, done));
             self.save().await?;
             self.send_round(round, known).await;
             done =
                 round.last().and_then(|request| request.last()).map(|(labels, _)| labels.clone());
             was_begun = false;
         }
-        self.advance_to(end_ms);
+        self.advance_to(end);
         self.settle(late_edges).await;
         self.save().await.map(|()| true)
     }
@@ -207,8 +215,8 @@ impl TargetTask {
     /// The samples with `start < time <= end`, in the order of their labels.
     async fn read(
         &self,
-        start: i64,
-        end: i64,
+        start: Timestamp,
+        end: Timestamp,
         late_edges: &BTreeSet<EdgeId>,
     ) -> Result<Vec<SeriesPoints>, SourceError> {
         let RemoteWriteTarget { tenant, name, .. } = &self.sender.target;
@@ -217,8 +225,8 @@ impl TargetTask {
 
     async fn read_selectors(
         &self,
-        start: i64,
-        end: i64,
+        start: Timestamp,
+        end: Timestamp,
         late_edges: &BTreeSet<EdgeId>,
     ) -> Result<Vec<SeriesPoints>, SourceError> {
         let limit = self.context.max_points;
@@ -253,11 +261,11 @@ impl TargetTask {
         Ok(by_labels.into_iter().collect())
     }
 
-    fn advance_to(&mut self, sent_ms: i64) {
-        self.position.sent_ms = sent_ms;
+    fn advance_to(&mut self, sent_until: Timestamp) {
+        self.position.sent_until = sent_until;
         self.position.chunk = None;
-        self.sender.metrics.sent_until_ms.set(sent_ms as u64);
-        self.unsettled.push_back((Instant::now(), sent_ms));
+        self.sender.metrics.sent_until_ms.set(sent_until.as_ms() as u64);
+        self.unsettled.push_back((Instant::now(), sent_until));
     }
 
     /// Sends chunks for the second time, when `resend` has passed. A target may lose what it has
@@ -265,13 +273,12 @@ impl TargetTask {
     /// a failure.
     async fn settle(&mut self, late_edges: &BTreeSet<EdgeId>) {
         let resend = self.sender.target.resend;
-        while let Some(&(_, end_ms)) =
-            self.unsettled.front().filter(|(at, _)| at.elapsed() >= resend)
+        while let Some(&(_, end)) = self.unsettled.front().filter(|(at, _)| at.elapsed() >= resend)
         {
             let read = if resend.is_zero() {
                 Ok(Vec::new())
             } else {
-                self.read(self.position.settled_ms, end_ms, late_edges).await
+                self.read(self.position.settled_until, end, late_edges).await
             };
             match read {
                 Ok(series) => {
@@ -284,7 +291,7 @@ impl TargetTask {
                 Err(SourceError::TooMuch(_)) => self.sender.metrics.failures.add(1),
                 Err(error) => return self.sender.report_failure(&error.to_string()),
             }
-            self.position.settled_ms = end_ms;
+            self.position.settled_until = end;
             self.unsettled.pop_front();
         }
     }
@@ -310,7 +317,7 @@ pub(crate) async fn forget_removed_targets(context: Arc<Context>) -> Result<(), 
         let removed = Kind::Target.all(&states.states).filter(|(tenant, name, saved)| {
             !targets.iter().any(|target| target.tenant == *tenant && target.name == *name)
                 && !unpack::<TargetPosition>(saved)
-                    .is_ok_and(|position| position.sent_ms > context.now_ms() - DAY_MS)
+                    .is_ok_and(|position| position.sent_until > context.now() - Millis::DAY)
         });
         let removed =
             removed.map(|(tenant, name, _)| (Kind::Target.key(&tenant, name), None)).collect();

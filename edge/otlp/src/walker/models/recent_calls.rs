@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tributary_model::Tenant;
+use tributary_time::NanoTimestamp;
 
 use super::call::{Addition, ModelSpan, Parts};
 use super::tenant_calls::TenantCalls;
@@ -77,12 +78,12 @@ impl ClaimedCalls {
     pub(in crate::walker) fn claim(
         &mut self,
         mut spans: Vec<ModelSpan>,
-        arrival_ns: u64,
+        arrival: NanoTimestamp,
     ) -> Vec<Addition> {
         // The innermost span ends first. It is nearest to the provider, so its values count.
         spans.sort_by_key(|span| span.call.end_ns);
         let state = &mut *self.recent.0.lock();
-        state.expire(arrival_ns);
+        state.expire(arrival);
         let first_new = state.next_number;
         let calls = state.tenants.entry(self.tenant.clone()).or_default();
         let mut numbers = BTreeSet::new();
@@ -92,7 +93,7 @@ impl ClaimedCalls {
                 calls.join(number, span, number < first_new);
                 number
             } else {
-                calls.add(state.next_number, span, arrival_ns);
+                calls.add(state.next_number, span, arrival);
                 state.next_number += 1;
                 state.next_number - 1
             };
@@ -132,10 +133,10 @@ impl State {
         self.tenants.values().map(TenantCalls::bytes).sum()
     }
 
-    fn expire(&mut self, now_ns: u64) {
+    fn expire(&mut self, now: NanoTimestamp) {
         self.tenants.retain(|_, calls| {
             while let Some((number, oldest)) = calls.oldest() {
-                if oldest.arrival_ns.abs_diff(now_ns) < LIFETIME_NS {
+                if oldest.arrival.as_ns().abs_diff(now.as_ns()) < LIFETIME_NS {
                     return true;
                 }
                 calls.remove(number);

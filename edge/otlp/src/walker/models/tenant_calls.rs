@@ -13,6 +13,7 @@ use std::num::NonZeroU32;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use tributary_model::{ModelLabel, TokenKind};
+use tributary_time::NanoTimestamp;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::call::{Addition, ModelCall, ModelSpan, Parts};
@@ -21,7 +22,8 @@ use super::call::{Addition, ModelCall, ModelSpan, Parts};
 const MAX_SCOPES: usize = 4;
 /// The maximum number of sets of scopes that a search examines for each [`Evidence`].
 const MAX_SCOPE_SETS: usize = 8;
-/// The maximum number of calls that a search examines at each end of a set of scopes.
+/// The maximum number of calls that a search examines in a set of scopes: once from the earliest
+/// candidate on, and once backwards from the span's end.
 const MAX_CANDIDATES: usize = 64;
 /// The greatest gap between two spans with the same response id that are taken for one call, in
 /// nanoseconds.
@@ -40,7 +42,7 @@ pub(super) struct TenantCalls {
 #[derive(Debug)]
 pub(super) struct Remembered {
     call: ModelCall,
-    pub(super) arrival_ns: u64,
+    pub(super) arrival: NanoTimestamp,
     /// The parts of the call that requests have counted. Some are missing if a request was refused.
     counted: Parts,
     described: Described,
@@ -106,10 +108,10 @@ impl TenantCalls {
         })
     }
 
-    pub(super) fn add(&mut self, number: u64, span: &ModelSpan, arrival_ns: u64) {
+    pub(super) fn add(&mut self, number: u64, span: &ModelSpan, arrival: NanoTimestamp) {
         let mut new = Remembered {
             call: span.call.clone(),
-            arrival_ns,
+            arrival,
             counted: Parts::default(),
             described: Described::default(),
             keys: Vec::new(),

@@ -7,7 +7,7 @@ use prost::Message;
 use tributary_model::{Sampling, SpanKind, StatusCode, WindowEnd};
 use tributary_traffic::otlp::{self, attribute, service_spans, status, trace_request};
 
-use super::oracle::{Folded, NOW, SECOND, TestWalker};
+use super::oracle::{ARRIVAL, Folded, NOW, SECOND, TestWalker};
 use crate::group_table::TenantLimits;
 use crate::walker::{Config, MAX_CELLS, Tenant, WalkError};
 
@@ -60,7 +60,7 @@ fn rate_of_a_resource_below_the_least_probability_is_ignored_and_counted() {
         let mut walker = TestWalker::new(&config);
         let folded = walker.fold(&bytes, &Tenant::default()).unwrap();
         assert_eq!(windows(&folded)[0].1, calls * 1024);
-        let walked = walker.walker.walk(&bytes, &Tenant::default(), NOW);
+        let walked = walker.walker.walk(&bytes, &Tenant::default(), ARRIVAL);
         assert_eq!(walked.unwrap().invalid_numbers, ignored);
     }
 }
@@ -90,7 +90,7 @@ fn exemplar_is_the_slowest_span_of_a_cell() {
     let bytes = request(spans).encode_to_vec();
     let walk = |config: &Config| {
         let mut walker = TestWalker::new(config).walker;
-        let walked = walker.walk(&bytes, &Tenant::default(), NOW).expect("decodes");
+        let walked = walker.walk(&bytes, &Tenant::default(), ARRIVAL).expect("decodes");
         let exemplars = walked.exemplars.iter();
         exemplars.map(|exemplar| (exemplar.duration_ns, exemplar.ids.span[0])).collect::<Vec<_>>()
     };
@@ -344,7 +344,7 @@ fn many_different_resources_are_rejected_and_leave_no_memory_behind() {
     let block = |n: u32| [10, 6, 10, 4, 16, n as u8 | 128, (n >> 7) as u8 | 128, (n >> 14) as u8];
     let bytes: Vec<_> = (0..600_000).flat_map(block).collect();
     let mut walker = TestWalker::new(&Config::default()).walker;
-    let refused = walker.walk(&bytes, &Tenant::default(), NOW).expect_err("too many");
+    let refused = walker.walk(&bytes, &Tenant::default(), ARRIVAL).expect_err("too many");
     assert!(refused.to_string().contains("different resources"), "{refused}");
     assert_eq!(walker.cache.resources.bytes(), 0);
 }
@@ -355,7 +355,7 @@ fn the_cache_forgets_rare_groups_even_if_none_is_retired() {
     let groups = walker.groups.clone();
     let mut cached_after = |name| {
         let bytes = request(vec![span(name, NOW - 1, NOW)]).encode_to_vec();
-        walker.walk(&bytes, &Tenant::default(), NOW).unwrap();
+        walker.walk(&bytes, &Tenant::default(), ARRIVAL).unwrap();
         walker.cache.known.len()
     };
     let frequent_len = cached_after("frequent");
@@ -371,7 +371,7 @@ fn the_cache_is_smaller_on_a_node_with_little_memory() {
     for (groups_bytes, is_cached) in [(64 << 20, true), (512 << 10, false)] {
         let mut walker = TestWalker::new(&Config::default()).walker;
         walker.groups.set_memory(groups_bytes, 0);
-        walker.walk(&bytes, &Tenant::default(), NOW).unwrap();
+        walker.walk(&bytes, &Tenant::default(), ARRIVAL).unwrap();
         assert_eq!(walker.cache.known.len() > 0, is_cached);
     }
 }

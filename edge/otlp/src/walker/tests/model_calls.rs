@@ -12,7 +12,7 @@ use tributary_model::{AttributeSum, Family, Metric, Naming, Tenant};
 use tributary_traffic::otlp::attribute;
 
 use super::counting::{request, span};
-use super::oracle::{NOW, SECOND, TestWalker};
+use super::oracle::{ARRIVAL, NOW, SECOND, TestWalker};
 use crate::group_table::TenantLimits;
 use crate::walker::{ClaimedCalls, Config, ReceivedSpans, RecentCalls};
 
@@ -60,7 +60,7 @@ impl TestEdge {
         request.resource_spans[0].scope_spans = spans.iter().map(block).collect();
         let bytes = &request.encode_to_vec();
         let mut claimed = ClaimedCalls::new(self.recent.clone(), self.tenant.clone());
-        let received = ReceivedSpans { bytes, tenant: &self.tenant, arrival_ns: NOW, pods: None };
+        let received = ReceivedSpans { bytes, tenant: &self.tenant, arrival: ARRIVAL, pods: None };
         let content = self.walker.fold_request(received, &mut claimed).unwrap().content;
         let naming =
             Naming { calls: "calls_total".into(), latency: "ms".into(), ..Naming::default() };

@@ -11,6 +11,7 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use tributary_model::{
     DeltaSet, Family, Group, GroupContent, Labels, PeerKind, Signal, SpanKind, StatusCode, Weight,
 };
+use tributary_time::NanoTimestamp;
 
 use crate::text::text;
 use crate::walker::attributes::{KeyList, amount, number};
@@ -21,6 +22,7 @@ use crate::window_deltas::WindowDeltas;
 
 pub(crate) const SECOND: u64 = 1_000_000_000;
 pub(crate) const NOW: u64 = 1_700_000_003 * SECOND;
+pub(crate) const ARRIVAL: NanoTimestamp = NanoTimestamp::from_ns(NOW);
 
 /// The result of a walker, with its deltas as a [`DeltaSet`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -71,7 +73,7 @@ impl TestWalker {
         pods: Option<crate::pod::FindPod<'_>>,
     ) -> Result<Folded, WalkError> {
         let mut claimed = ClaimedCalls::new(Arc::default(), tenant.clone());
-        self.fold_request(ReceivedSpans { bytes, tenant, arrival_ns: NOW, pods }, &mut claimed)
+        self.fold_request(ReceivedSpans { bytes, tenant, arrival: ARRIVAL, pods }, &mut claimed)
     }
 
     pub(crate) fn fold_request(
@@ -155,7 +157,8 @@ pub(crate) fn expected(
                     .groups
                     .entry(group.id(tenant))
                     .or_insert_with(|| GroupContent { group, windows });
-                let delta = group_content.windows.entry(layout.window(end_ns)).or_default();
+                let window = layout.window(NanoTimestamp::from_ns(end_ns));
+                let delta = group_content.windows.entry(window).or_default();
                 if let Some(value) = value {
                     delta.count += weight;
                     delta.spans += 1;

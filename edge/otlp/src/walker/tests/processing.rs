@@ -8,10 +8,11 @@ use tributary_model::{
     Family, MAX_DIMENSIONS, Naming, Rename, Replacement, SPAN_WEIGHT, SpanFilter, SpanProcessing,
 };
 use tributary_span_names::{ServiceTemplates, Template, TemplateState};
+use tributary_time::Timestamp;
 use tributary_traffic::otlp;
 
 use super::counting::{request, span};
-use super::oracle::{NOW, TestWalker};
+use super::oracle::{ARRIVAL, NOW, TestWalker};
 use crate::ServiceNames;
 use crate::walker::{Config, Tenant};
 
@@ -45,7 +46,7 @@ fn assert_groups_with(config: &Config, spans: Vec<Span>, expected: &[(&str, u64)
         }
         found.sort_unstable();
         assert_eq!(found, expected);
-        let walked = walker.walker.walk(&bytes, &Tenant::default(), NOW).unwrap();
+        let walked = walker.walker.walk(&bytes, &Tenant::default(), ARRIVAL).unwrap();
         let counted: u64 = expected.iter().map(|(_, spans)| spans).sum();
         assert_eq!((walked.accepted, walked.left_out), (sent, sent - counted));
         let sampled: u32 = walked.original_names.iter().map(|(_, spans)| spans).sum();
@@ -118,8 +119,11 @@ fn a_span_is_left_out_if_all_conditions_of_a_filter_match() {
 #[test]
 fn filters_come_first_then_kept_names_then_routes_then_templates() {
     let by_text =
-        [("GET /users/*", TemplateState::Learned), ("GET /users/me", TemplateState::Kept)]
-            .map(|(text, state)| (text.into(), Template { state, word_wildcards: 1, added_ms: 0 }));
+        [("GET /users/*", TemplateState::Learned), ("GET /users/me", TemplateState::Kept)].map(
+            |(text, state)| {
+                (text.into(), Template { state, word_wildcards: 1, added: Timestamp::EPOCH })
+            },
+        );
     let mut names = ServiceNames::new(Arc::new(ServiceTemplates { by_text: by_text.into() }), true);
     names.is_sampled = true;
     let filter = SpanFilter { span_name: Some("GET /users/probe".into()), ..SpanFilter::default() };

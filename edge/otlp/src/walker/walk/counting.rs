@@ -1,6 +1,7 @@
 //! Counts a span whose groups are known: finds its weight, its window, and its cell in each group.
 
 use tributary_model::{InvalidWeight, SpanIds, Weight};
+use tributary_time::NanoTimestamp;
 
 use super::Walk;
 use crate::group_table::{GroupIndex, GroupNumber};
@@ -203,10 +204,10 @@ impl Walk<'_> {
 
     fn other_window(&mut self, end_ns: u64) -> u32 {
         let layout = &self.config.layout;
-        let end = layout.window(end_ns);
+        let end = layout.window(NanoTimestamp::from_ns(end_ns));
         let partial = &mut self.walked.partial;
         let at = *self.windows.entry(end).or_insert_with(|| partial.add_window(end));
-        let width_ns = u64::from(layout.window_ms()) * 1_000_000;
+        let width_ns = layout.window_width().as_ms() as u64 * 1_000_000;
         self.window = CurrentWindow { start_ns: end_ns - end_ns % width_ns, width_ns, at };
         at
     }

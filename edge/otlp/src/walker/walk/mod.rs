@@ -14,6 +14,7 @@ use std::collections::HashMap;
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use tributary_model::{Tenant, Weight, WindowEnd};
+use tributary_time::NanoTimestamp;
 
 use self::counting::CurrentWindow;
 use self::model_spans::ModelSpans;
@@ -43,7 +44,7 @@ const SCOPE_SPANS_SPANS: u32 = 2;
 /// The state of reading one request.
 pub(super) struct Walk<'a> {
     bytes: &'a [u8],
-    arrival_ns: u64,
+    arrival: NanoTimestamp,
     config: &'a Config,
     grouping: &'a Grouping,
     tenant: &'a Tenant,
@@ -81,18 +82,18 @@ impl<'a> Walk<'a> {
         grouping: &'a Grouping,
         cache: &'a mut WalkerCache,
         partial: RequestDeltas,
-        ReceivedSpans { bytes, tenant, arrival_ns, .. }: ReceivedSpans<'a>,
+        ReceivedSpans { bytes, tenant, arrival, .. }: ReceivedSpans<'a>,
         claimed: &'a mut ClaimedCalls,
     ) -> Self {
         Walk {
             bytes,
-            arrival_ns,
+            arrival,
             config,
             grouping,
             tenant,
             tenant_at: cache.tenant(tenant),
             cache,
-            accepted_times: AcceptedTimes::around(arrival_ns, config),
+            accepted_times: AcceptedTimes::around(arrival, config),
             window: CurrentWindow::default(),
             windows: HashMap::new(),
             cells: HashMap::new(),

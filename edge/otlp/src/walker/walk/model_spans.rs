@@ -65,7 +65,7 @@ impl<'a> Walk<'a> {
         }
         self.models.collected_bytes = 0;
         let spans = std::mem::take(&mut self.models.collected);
-        for addition in self.claimed.claim(spans, self.arrival_ns) {
+        for addition in self.claimed.claim(spans, self.arrival) {
             let window = self.window(addition.call.end_ns);
             let mut group = Group {
                 service: addition.call.service.clone(),

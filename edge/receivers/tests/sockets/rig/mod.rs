@@ -36,6 +36,7 @@ use tributary_receivers::{
 use tributary_runtime::testing::ManualClock;
 use tributary_runtime::{Budget, Permit, Shutdown};
 use tributary_store::Options as StoreOptions;
+use tributary_time::Timestamp;
 use tributary_traffic::otlp::{self, trace_request, without_resource};
 
 pub(crate) mod frames;
@@ -146,7 +147,7 @@ impl Rig {
         .unwrap();
         let fresh = BootIdentity { edge: EdgeId([1; 16]), boot: BootId([2; 8]), seed: 7 };
         let files = Arc::new(disk.clone());
-        let clock = Arc::new(ManualClock::at_ms(NOW_S as i64 * 1000));
+        let clock = Arc::new(ManualClock::at(Timestamp::from_secs(NOW_S as i64)));
         let (edge, handle) =
             Edge::open(edge_options, fresh, files, clock, Arc::new(shards)).await.unwrap();
         let grpc = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -4,6 +4,7 @@
 
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Delta, Deltas, Layout, WindowEnd};
+use tributary_time::Timestamp;
 
 use super::{BlockReader, Wanted, Windows};
 use crate::family::TimePartition;
@@ -70,10 +71,10 @@ impl Block {
     }
 
     /// The first and the last end of the windows, which must be sorted. `None` if there are none.
-    pub(crate) fn extent(&self) -> Option<(i64, i64)> {
+    pub(crate) fn extent(&self) -> Option<(Timestamp, Timestamp)> {
         let lists = [self.visible.as_slice(), self.hidden.as_slice()];
         let ends = lists.into_iter().flat_map(|list| list.first().into_iter().chain(list.last()));
-        let ends = ends.map(|window| window.end.0);
+        let ends = ends.map(|window| window.end.timestamp());
         ends.clone().min().zip(ends.max())
     }
 }

@@ -4,6 +4,7 @@ use tributary_model::codec::hex;
 
 use tributary_model::WindowEnd;
 use tributary_model::codec::DecodeError;
+use tributary_time::Timestamp;
 
 use super::*;
 use crate::delete::TimeRange;
@@ -200,14 +201,15 @@ proptest! {
     ) {
         let ends = (1..=4 * CHUNK_WINDOWS as i64 + 1).map(|row| row * WIDTH_MS);
         let windows = windows(ends.zip(deltas.into_iter().cycle()));
-        let bounds_ms: Vec<_> = bounds.into_iter().map(|row| row * WIDTH_MS).collect();
-        let pairs = bounds_ms.iter().step_by(2).zip(bounds_ms.iter().skip(1).step_by(2));
-        let ranges: Vec<_> = pairs.map(|(&from_ms, &to_ms)| TimeRange { from_ms, to_ms }).collect();
-        let wanted = Wanted { ranges: &ranges, values_after_ms: values_after * WIDTH_MS, sums };
+        let time = |row| Timestamp::from_ms(row * WIDTH_MS);
+        let bounds: Vec<_> = bounds.into_iter().map(time).collect();
+        let pairs = bounds.iter().step_by(2).zip(bounds.iter().skip(1).step_by(2));
+        let ranges: Vec<_> = pairs.map(|(&from, &to)| TimeRange { from, to }).collect();
+        let wanted = Wanted { ranges: &ranges, values_after: time(values_after), sums };
         let mut expected = Vec::new();
         for Window { end, delta, .. } in &windows {
-            if ranges.iter().any(|range| range.contains(end.0)) {
-                let has_values = end.0 > wanted.values_after_ms;
+            if ranges.iter().any(|range| range.contains(end.timestamp())) {
+                let has_values = end.timestamp() > wanted.values_after;
                 let sum = if has_values && sums { delta.sum } else { 0 };
                 let buckets = if has_values { delta.buckets.clone() } else { Vec::new() };
                 expected.push((*end, Delta { sum, buckets, ..*delta }));

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Delta, Layout, WindowEnd};
+use tributary_time::{Millis, Timestamp};
 
 use super::IRREGULAR;
 use super::buckets::{CHUNK_WINDOWS, ChunkReader};
@@ -21,15 +22,15 @@ pub(crate) struct Wanted<'a> {
     /// The time ranges whose windows are needed, in ascending order and without overlaps.
     pub(crate) ranges: &'a [TimeRange],
     /// Windows that end at this time or before are passed without their sum and buckets.
-    pub(crate) values_after_ms: i64,
-    /// Whether the sum is decoded for windows after `values_after_ms`. Their buckets are always
+    pub(crate) values_after: Timestamp,
+    /// Whether the sum is decoded for windows after `values_after`. Their buckets are always
     /// decoded, since the sum is computed from them.
     pub(crate) sums: bool,
 }
 
 impl Wanted<'_> {
     pub(crate) const ALL: Wanted<'static> =
-        Wanted { ranges: &[TimeRange::ALL], values_after_ms: i64::MIN, sums: true };
+        Wanted { ranges: &[TimeRange::ALL], values_after: Timestamp::MIN, sums: true };
 }
 
 /// Some windows of a group in ascending order, column by column, without their sums and buckets.
@@ -109,11 +110,14 @@ impl BlockReader {
         let Some((first, last)) = wanted.ranges.first().zip(wanted.ranges.last()) else {
             return Ok(0);
         };
-        let all_ranges = TimeRange { from_ms: first.from_ms, to_ms: last.to_ms };
+        let all_ranges = TimeRange { from: first.from, to: last.to };
         let (decoded, unit_ms) = self.read_ends(r, all_rows, all_ranges)?;
         let rows = decoded.len();
         let BlockReader { ends, lengths, spans, weights, counts, delta, .. } = self;
-        let extent = TimeRange { from_ms: ends[0].0.saturating_sub(1), to_ms: ends[rows - 1].0 };
+        let extent = TimeRange {
+            from: ends[0].timestamp().saturating_sub(Millis::ONE),
+            to: ends[rows - 1].timestamp(),
+        };
         let ranges = extent.overlapping(wanted.ranges);
         let Some(last_range) = ranges.last() else { return Ok(0) };
         column::read_part(r, all_rows, decoded.clone(), lengths)?;
@@ -122,7 +126,7 @@ impl BlockReader {
             values.resize(rows, 0);
         }
         let encoded_sums = r.bytes()?;
-        let needs_sums = wanted.sums && wanted.values_after_ms < last_range.to_ms.min(extent.to_ms);
+        let needs_sums = wanted.sums && wanted.values_after < last_range.to.min(extent.to);
         let sums = if needs_sums {
             Some(Sums::decode(encoded_sums, all_rows, decoded.clone(), layout)?)
         } else {
@@ -131,13 +135,13 @@ impl BlockReader {
         for ((count, spans), weight) in counts.iter_mut().zip(&*spans).zip(&*weights) {
             *count = count.wrapping_add(spans.wrapping_mul(*weight));
         }
-        let rows_until = |time_ms: i64| ends.partition_point(|end| end.0 <= time_ms);
-        let first_with_values = rows_until(wanted.values_after_ms);
+        let rows_until = |time: Timestamp| ends.partition_point(|end| end.timestamp() <= time);
+        let first_with_values = rows_until(wanted.values_after);
         let mut chunks = Chunks::new(&mut *r, decoded.start, spans, weights, sums, layout);
         let mut passed = 0;
         for range in ranges {
-            let mut first = rows_until(range.from_ms);
-            let until = rows_until(range.to_ms).max(first);
+            let mut first = rows_until(range.from);
+            let until = rows_until(range.to).max(first);
             passed += until - first;
             let bare = first..first_with_values.min(until);
             if lengths.is_empty() && !bare.is_empty() {
@@ -168,8 +172,10 @@ impl BlockReader {
         &mut self,
         r: &mut Reader<'_>,
         all_rows: usize,
-        TimeRange { from_ms, to_ms: until_ms }: TimeRange,
+        range: TimeRange,
     ) -> Result<(Range<usize>, u64), DecodeError> {
+        let from_ms = range.from.as_ms();
+        let until_ms = range.to.as_ms();
         let mut end = r.signed()?;
         let unit_ms = r.varint()?;
         let least_gap = u64::from(unit_ms != IRREGULAR);

@@ -79,11 +79,11 @@ impl Windows {
     /// overflow.
     pub(crate) fn add_up(&mut self, interval: TimePartition) {
         self.combine(|windows| {
-            let end_ms = interval.end(interval.start(windows[0].end.0));
+            let end = interval.end(interval.start(windows[0].end.timestamp()));
             let mut units = 0;
             let fits = |window: &&Window| {
                 units += largest_number(&window.delta);
-                window.end.0 <= end_ms && units <= u128::from(u64::MAX)
+                window.end.timestamp() <= end && units <= u128::from(u64::MAX)
             };
             windows.iter().take_while(fits).count().max(1)
         });

@@ -12,6 +12,7 @@ use std::ops::RangeInclusive;
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Point, SampleValue};
+use tributary_time::Timestamp;
 
 use super::{composite, floats, times};
 use crate::family::EIGHT_HOURS;
@@ -19,7 +20,7 @@ use crate::family::EIGHT_HOURS;
 /// Writes points in columns. There must be at least one point, and their times must ascend.
 pub(super) fn write(points: &[Point], has_composites: bool, w: &mut Writer) {
     w.varint_u64(points.len() as u64);
-    times::write(&points.iter().map(|(time_ms, _)| *time_ms).collect::<Vec<_>>(), w);
+    times::write(&points.iter().map(|(time, _)| time.as_ms()).collect::<Vec<_>>(), w);
     let values = points.iter().map(|(_, value)| value);
     if has_composites {
         composite::write(values.clone(), w);
@@ -31,27 +32,29 @@ pub(super) fn write(points: &[Point], has_composites: bool, w: &mut Writer) {
 pub(super) fn read(
     r: &mut Reader<'_>,
     has_composites: bool,
-    wanted: &RangeInclusive<i64>,
+    wanted: &RangeInclusive<Timestamp>,
     points: &mut Vec<Point>,
     charge: impl FnMut(usize) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     let rows = r.varint()?;
     // A period has at most one sample for each millisecond.
-    if rows == 0 || rows > EIGHT_HOURS.end(0) as u64 {
+    let period = EIGHT_HOURS.end(Timestamp::EPOCH) - Timestamp::EPOCH;
+    if rows == 0 || rows > period.as_ms() as u64 {
         return Err(DecodeError::Bad("samples: rows"));
     }
     let rows = rows as usize;
     let times = times::read(r, rows)?;
-    let is_wanted = |(time_ms, _): &Point| wanted.contains(time_ms);
+    let is_wanted = |(time, _): &Point| wanted.contains(time);
     if !has_composites {
         let values = floats::read(r, rows)?.into_iter().map(SampleValue::from);
-        points.extend(times.into_iter().zip(values).filter(is_wanted));
+        points.extend(times.into_iter().map(Timestamp::from_ms).zip(values).filter(is_wanted));
         return Ok(());
     }
-    let composites = composite::read(r, rows, |row| wanted.contains(&times[row]), charge)?;
+    let is_wanted_row = |row: usize| wanted.contains(&Timestamp::from_ms(times[row]));
+    let composites = composite::read(r, rows, is_wanted_row, charge)?;
     let floats = composites.iter().filter(|value| value.is_none()).count();
     let mut floats = floats::read(r, floats)?.into_iter().map(SampleValue::from);
     let values = composites.into_iter().filter_map(|value| value.or_else(|| floats.next()));
-    points.extend(times.into_iter().zip(values).filter(is_wanted));
+    points.extend(times.into_iter().map(Timestamp::from_ms).zip(values).filter(is_wanted));
     Ok(())
 }

@@ -22,6 +22,7 @@ use std::ops::RangeInclusive;
 
 use tributary_model::Point;
 use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_time::Timestamp;
 
 /// An encoded list of samples. An entry of a run of samples consists of one or more of these.
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +77,7 @@ impl Part<'_> {
     /// exemplar as it is built, and can end the read.
     pub(crate) fn decode_into(
         self,
-        wanted: &RangeInclusive<i64>,
+        wanted: &RangeInclusive<Timestamp>,
         points: &mut Vec<Point>,
         charge: impl FnMut(usize) -> Result<(), DecodeError>,
     ) -> Result<(), DecodeError> {

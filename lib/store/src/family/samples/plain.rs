@@ -7,14 +7,16 @@ use std::ops::RangeInclusive;
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Point, SampleValue};
+use tributary_time::Timestamp;
 
 /// Writes points whose times ascend, and whose values are all floats.
 pub(super) fn write(points: &[Point], w: &mut Writer) {
     w.varint_u64(points.len() as u64);
     let mut previous_ms = 0i64;
     let mut previous_bits = 0;
-    for (time_ms, value) in points {
-        w.varint_u64(time_ms.wrapping_sub(std::mem::replace(&mut previous_ms, *time_ms)) as u64);
+    for (time, value) in points {
+        let time_ms = time.as_ms();
+        w.varint_u64(time_ms.wrapping_sub(std::mem::replace(&mut previous_ms, time_ms)) as u64);
         let bits = value.float().to_bits();
         let changed = bits ^ std::mem::replace(&mut previous_bits, bits);
         w.u8(changed.trailing_zeros() as u8);
@@ -26,7 +28,7 @@ pub(super) fn write(points: &[Point], w: &mut Writer) {
 
 pub(super) fn read(
     r: &mut Reader<'_>,
-    wanted: &RangeInclusive<i64>,
+    wanted: &RangeInclusive<Timestamp>,
     points: &mut Vec<Point>,
 ) -> Result<(), DecodeError> {
     let mut time_ms = 0i64;
@@ -37,8 +39,9 @@ pub(super) fn read(
         if u32::from(shift) < u64::BITS {
             bits ^= r.varint()? << shift;
         }
-        if wanted.contains(&time_ms) {
-            points.push((time_ms, SampleValue::Float(bits)));
+        let time = Timestamp::from_ms(time_ms);
+        if wanted.contains(&time) {
+            points.push((time, SampleValue::Float(bits)));
         }
     }
     Ok(())

@@ -4,12 +4,13 @@ use proptest::collection::btree_map;
 use proptest::prelude::*;
 use tributary_model::SampleValue;
 use tributary_model::codec::hex;
+use tributary_time::Millis;
 
 use super::*;
 
 const STALE: f64 = f64::from_bits(SampleValue::STALE_BITS);
 
-type Points = BTreeMap<i64, SampleValue>;
+type Points = BTreeMap<Timestamp, SampleValue>;
 
 /// Encodes points as a part in columns, however few they are.
 fn encode(points: &Points) -> Vec<u8> {
@@ -29,12 +30,13 @@ fn encode(points: &Points) -> Vec<u8> {
 
 fn decode(part: &[u8]) -> Result<Points, DecodeError> {
     let mut points = Vec::new();
-    Part(part).decode_into(&(i64::MIN..=i64::MAX), &mut points, |_| Ok(()))?;
+    Part(part).decode_into(&(Timestamp::MIN..=Timestamp::MAX), &mut points, |_| Ok(()))?;
     Ok(points.into_iter().collect())
 }
 
 fn every(interval_ms: i64, values: impl IntoIterator<Item = f64>) -> Points {
-    let times = (1..).map(|at| 1_765_000_000_000 + at * interval_ms);
+    let times =
+        (1..).map(|at| Timestamp::from_secs(1_765_000_000) + Millis::from_ms(at * interval_ms));
     times.zip(values.into_iter().map(SampleValue::from)).collect()
 }
 
@@ -161,13 +163,13 @@ proptest! {
 
     #[test]
     fn samples_at_any_times_round_trip(points in btree_map(any::<i64>(), value(), 0..20)) {
-        let points = points.into_iter().map(|(time_ms, value)| (time_ms, SampleValue::from(value))).collect();
+        let points = points.into_iter().map(|(time_ms, value)| (Timestamp::from_ms(time_ms), SampleValue::from(value))).collect();
         prop_assert_eq!(decode(&encode(&points)), Ok(points));
     }
 
     #[test]
     fn plain_floats_round_trip(values in btree_map(any::<i64>(), value(), 1..20)) {
-        let points: Points = values.into_iter().map(|(time_ms, value)| (time_ms, value.into())).collect();
+        let points: Points = values.into_iter().map(|(time_ms, value)| (Timestamp::from_ms(time_ms), value.into())).collect();
         let mut w = Writer::new();
         super::encode(&points.clone().into_iter().collect::<Vec<_>>(), &mut w);
         let entry = w.into_bytes();
@@ -216,10 +218,10 @@ fn a_row_keeps_floats_histograms_and_exemplars_and_a_bucket_takes_few_bits() {
     }
     let labels = tributary_model::Labels::from_pairs([("trace_id", "ab")]);
     points.insert(
-        1_765_000_100_001,
+        Timestamp::from_ms(1_765_000_100_001),
         (&tributary_model::SampleExemplar { value: 1.5, labels }).into(),
     );
-    points.insert(1_765_000_200_001, SampleValue::STALE);
+    points.insert(Timestamp::from_ms(1_765_000_200_001), SampleValue::STALE);
     let value = encode(&points);
     assert!(value.len() * 8 < 1920 * 40 * 4, "{} bytes", value.len());
     assert_eq!(
@@ -234,11 +236,12 @@ fn wide_histograms_are_charged_one_by_one_as_their_segments_are_read() {
     let wide = |time_ms: i64| {
         let positive = (0..1024).map(|index| (index, (1 + time_ms % 2) as f64)).collect();
         let histogram = tributary_model::NativeHistogram { positive, ..Default::default() };
-        (time_ms, SampleValue::from(&histogram))
+        (Timestamp::from_ms(time_ms), SampleValue::from(&histogram))
     };
     let points: Points = (0..300).map(wide).collect();
     let value = encode(&points);
-    let read = |wanted, limit_bytes| {
+    let read = |first_ms, last_ms, limit_bytes| {
+        let wanted = Timestamp::from_ms(first_ms)..=Timestamp::from_ms(last_ms);
         let mut found = Vec::new();
         let mut bytes = 0;
         let outcome = Part(&value).decode_into(&wanted, &mut found, |more| {
@@ -249,8 +252,8 @@ fn wide_histograms_are_charged_one_by_one_as_their_segments_are_read() {
     };
     let size = wide(0).1.heap_bytes();
     // The first segment ends after 128 histograms.
-    assert_eq!(read(127..=128, usize::MAX), (Ok(vec![wide(127), wide(128)]), 2 * size));
-    let (refused, bytes) = read(0..=299, 10 * size);
+    assert_eq!(read(127, 128, usize::MAX), (Ok(vec![wide(127), wide(128)]), 2 * size));
+    let (refused, bytes) = read(0, 299, 10 * size);
     assert!(refused.is_err() && bytes == 11 * size);
     assert_eq!(decode(&value), Ok(points));
 }

@@ -9,7 +9,7 @@ use tributary_wal::message::{self, RECORD_V1};
 use crate::command::{RuleWrite, SetRetention, ShardCommand, TimestampedCommand};
 use crate::delete::DeleteCommand;
 use crate::expire_series::ExpireSeries;
-use crate::family::RetentionCutoffs;
+use crate::family::{RetentionCutoffs, read_time};
 
 const SUSPEND_PRODUCERS: u8 = 7;
 const EXPIRE_PRODUCERS: u8 = 9;
@@ -24,7 +24,7 @@ pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
     w.u8(RECORD_V1);
     match &command.command {
         ShardCommand::FromEdge(message) => {
-            return message::encode_received(message, command.received_ms);
+            return message::encode_received(message, command.received);
         }
         ShardCommand::SetRetention(SetRetention { tenant, cutoffs }) => {
             w.u8(SET_RETENTION);
@@ -45,14 +45,14 @@ pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
             w.u8(EXPIRE_SERIES);
             expired.encode(&mut w);
         }
-        ShardCommand::ExpireProducers { until_ms } => {
+        ShardCommand::ExpireProducers { until } => {
             w.u8(EXPIRE_PRODUCERS);
-            w.signed(*until_ms);
+            w.signed(until.as_ms());
         }
         ShardCommand::FromEvaluator { epoch, write: RuleWrite::Samples(payload) } => {
             w.u8(RULE_SAMPLES);
             w.varint(*epoch);
-            w.signed(command.received_ms);
+            w.signed(command.received.as_ms());
             message::compress(payload, &mut w);
         }
         ShardCommand::FromEvaluator { epoch, write: RuleWrite::Delete(delete) } => {
@@ -84,13 +84,13 @@ pub(crate) fn decode(record: &Bytes) -> Result<TimestampedCommand, DecodeError> 
             ShardCommand::SuspendProducers { except }
         }
         EXPIRE_SERIES => ExpireSeries::decode(&mut r)?.into(),
-        EXPIRE_PRODUCERS => ShardCommand::ExpireProducers { until_ms: r.signed()? },
+        EXPIRE_PRODUCERS => ShardCommand::ExpireProducers { until: read_time(&mut r)? },
         RULE_SAMPLES => {
             let epoch = r.varint()?;
-            let received_ms = r.signed()?;
+            let received = read_time(&mut r)?;
             let write = RuleWrite::Samples(message::decompress(record, &mut r)?);
             let command = ShardCommand::FromEvaluator { epoch, write };
-            return Ok(TimestampedCommand { command, received_ms });
+            return Ok(TimestampedCommand { command, received });
         }
         RULE_DELETE => {
             let epoch = r.varint()?;
@@ -98,8 +98,8 @@ pub(crate) fn decode(record: &Bytes) -> Result<TimestampedCommand, DecodeError> 
             ShardCommand::FromEvaluator { epoch, write }
         }
         _ => {
-            let (message, received_ms) = message::decode_received(record)?;
-            return Ok(TimestampedCommand { command: message.into(), received_ms });
+            let (message, received) = message::decode_received(record)?;
+            return Ok(TimestampedCommand { command: message.into(), received });
         }
     };
     r.finish()?;
@@ -112,16 +112,17 @@ mod tests {
     use tributary_proto::{
         BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
     };
+    use tributary_time::Timestamp;
 
     use super::*;
     use crate::delete::{DeleteId, TimeRange};
 
     fn timestamped_commands() -> [TimestampedCommand; 10] {
-        let received_ms = 1_700_000_000_000;
+        let received = Timestamp::from_ms(1_700_000_000_000);
         commands().map(|command| match command {
             // Only batches store the time at which they were received.
             ShardCommand::FromEdge(ProducerMessage::Batch(_)) => {
-                TimestampedCommand { command, received_ms }
+                TimestampedCommand { command, received }
             }
             command => command.into(),
         })
@@ -129,12 +130,13 @@ mod tests {
 
     fn commands() -> [ShardCommand; 10] {
         let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
+        let at = Timestamp::from_ms;
         let cutoffs = RetentionCutoffs {
-            raw_ms: 3,
-            minutes_ms: -1,
-            hours_ms: 0,
-            exemplars_ms: 1,
-            samples_ms: 2,
+            raw: at(3),
+            minutes: at(-1),
+            hours: at(0),
+            exemplars: at(1),
+            samples: at(2),
         };
         let batch = DeltaBatch {
             producer,
@@ -156,18 +158,18 @@ mod tests {
                 groups: vec![GroupId(1)],
                 series: vec![SeriesId(2)],
                 services: vec!["cart".into()],
-                range: TimeRange { from_ms: i64::MIN, to_ms: 3 },
+                range: TimeRange { from: Timestamp::MIN, to: at(3) },
             }
             .into(),
             ShardCommand::SuspendProducers { except: vec![EdgeId([3; 16])] },
             ExpireSeries {
                 tenant: Tenant::new("shop").expect("valid"),
                 groups: vec![GroupId(1)],
-                until_ms: 3,
+                until: at(3),
                 after: Some(0),
             }
             .into(),
-            ShardCommand::ExpireProducers { until_ms: -1 },
+            ShardCommand::ExpireProducers { until: at(-1) },
             ProducerMessage::Gap { producer, from: Seq(5), until: Seq(7) }.into(),
         ]
     }
@@ -188,7 +190,7 @@ mod tests {
         let payload = Bytes::from("GET /cart, shop, eu-west-1; ".repeat(100));
         let long = TimestampedCommand {
             command: ProducerMessage::Batch(DeltaBatch { payload, ..short.clone() }).into(),
-            received_ms: batch.received_ms,
+            received: batch.received,
         };
         let record = encode(&long);
         assert!(record.len() < 200, "{}", record.len());

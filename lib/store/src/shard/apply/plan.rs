@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tributary_model::{Limit, MAX_AHEAD_MS, Tenant, decode_exemplars, is_filtered};
+use tributary_model::{Limit, MAX_AHEAD, Tenant, decode_exemplars, is_filtered};
 use tributary_proto::{
     Ack, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
 };
+use tributary_time::{Millis, Timestamp};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::command::{RuleWrite, SetRetention, ShardCommand, TimestampedCommand};
@@ -58,7 +59,7 @@ pub(crate) struct StateChange {
     pub(crate) tombstones: Vec<Tombstone>,
     /// Tenants whose scan for expired series has finished, each with the time up to which its
     /// counts of ingested samples can now be removed.
-    pub(crate) expired_counts: Vec<(Tenant, i64)>,
+    pub(crate) expired_counts: Vec<(Tenant, Timestamp)>,
     /// Number of samples that were dropped because their time is before the tenant's cutoff.
     pub(crate) samples_expired: u64,
     /// Number of samples that were dropped because their time is too far ahead.
@@ -67,7 +68,7 @@ pub(crate) struct StateChange {
     /// [`Limit::SERIES_BYTES`].
     pub(crate) samples_too_large: u64,
     /// When the last of the batches with deltas or samples was received.
-    pub(crate) received_ms: Option<i64>,
+    pub(crate) received: Option<Timestamp>,
     /// The size of the batches so far, as [`Limit::INDEXED_BYTES`] counts it.
     indexed_bytes: usize,
 }
@@ -77,7 +78,7 @@ pub(crate) fn plan_apply(
     commands: &[TimestampedCommand],
 ) -> StateChange {
     let mut change = StateChange::default();
-    for TimestampedCommand { command, received_ms } in commands {
+    for TimestampedCommand { command, received } in commands {
         let unavailable = |reason: &str| {
             Err(ProposeError::Unavailable { shard: context.shard, reason: reason.into() })
         };
@@ -92,14 +93,12 @@ pub(crate) fn plan_apply(
             }
             ShardCommand::SetRetention(retention) => change.set_retention(context, retention),
             ShardCommand::DeleteCommand(delete) => change.delete(context, delete),
-            ShardCommand::FromEdge(message) => change.apply_message(context, message, *received_ms),
+            ShardCommand::FromEdge(message) => change.apply_message(context, message, *received),
             ShardCommand::SuspendProducers { except } => change.suspend_producers(context, except),
             ShardCommand::ExpireSeries(expired) => change.expire_series(context, expired),
-            ShardCommand::ExpireProducers { until_ms } => {
-                change.expire_producers(context, *until_ms)
-            }
+            ShardCommand::ExpireProducers { until } => change.expire_producers(context, *until),
             ShardCommand::FromEvaluator { epoch, write } => {
-                change.apply_rule_write(context, *epoch, write, *received_ms)
+                change.apply_rule_write(context, *epoch, write, *received)
             }
         };
         change.responses.push(response);
@@ -112,7 +111,7 @@ impl StateChange {
         &mut self,
         context: ApplyContext<'_>,
         message: &ProducerMessage,
-        received_ms: i64,
+        received: Timestamp,
     ) -> Result<Ack, ProposeError> {
         let producer = message.producer();
         let state = self.producer_state(context, producer);
@@ -126,16 +125,17 @@ impl StateChange {
         // The clocks of the edge and the cores were far ahead, and have been corrected. A watermark
         // at which the producer would expire is from a clock that is wrong now.
         if let ProducerMessage::Watermark { watermark_ms, .. } = *message
-            && (i64::MIN + 1..next.watermark_ms.saturating_sub(MAX_AHEAD_MS))
-                .contains(&watermark_ms)
+            && let watermark = Timestamp::from_ms(watermark_ms)
+            && watermark > Timestamp::MIN
+            && watermark < next.watermark.saturating_sub(MAX_AHEAD)
             && !self.is_expired(context, message)
         {
-            next.watermark_ms = watermark_ms;
+            next.watermark = watermark;
         }
         let dropped_before = self.dropped_samples();
         let read = match message {
             _ if context.is_skipped => Ok(HeadBatch::default()),
-            ProducerMessage::Batch(batch) => self.read_batch(context, batch, received_ms),
+            ProducerMessage::Batch(batch) => self.read_batch(context, batch, received),
             ProducerMessage::Exemplars { payload, .. } => read_exemplars(context, payload),
             ProducerMessage::Watermark { .. }
             | ProducerMessage::Gap { .. }
@@ -166,7 +166,7 @@ impl StateChange {
         context: ApplyContext<'_>,
         epoch: u64,
         write: &RuleWrite,
-        received_ms: i64,
+        received: Timestamp,
     ) -> Result<Ack, ProposeError> {
         let newest = self.evaluator_epoch.or(context.producers.evaluator_epoch);
         if Some(epoch) < newest {
@@ -178,7 +178,7 @@ impl StateChange {
         match write {
             RuleWrite::Delete(delete) => self.delete(context, delete),
             RuleWrite::Samples(payload) => {
-                let read = self.read_payload(context, payload, received_ms);
+                let read = self.read_payload(context, payload, received);
                 let shard = context.shard;
                 let mut batch = read.map_err(|reason| ProposeError::Malformed { shard, reason })?;
                 batch.set_until(context.applied);
@@ -240,16 +240,18 @@ impl StateChange {
         context: ApplyContext<'_>,
         expired: &ExpireSeries,
     ) -> Result<Ack, ProposeError> {
-        let ExpireSeries { tenant, groups, until_ms, after } = expired;
+        let ExpireSeries { tenant, groups, until, after } = expired;
         // The shard has applied other entries since the scan. They may have data of these series.
         if after.is_some_and(|after| after + 1 != context.applied) {
             return Ok(Ack::Duplicate);
         }
         let cutoffs = self.planned_cutoffs(context, tenant);
         // Counter sums are stored by month, so only whole months expire.
-        let to_ms = cutoffs.month_ms().min(TimePartition::Month.start(until_ms.saturating_add(1)));
+        let to = cutoffs
+            .first_month()
+            .min(TimePartition::Month.start(until.saturating_add(Millis::ONE)));
         if groups.is_empty() {
-            self.expired_counts.push((tenant.clone(), to_ms));
+            self.expired_counts.push((tenant.clone(), to));
             return Ok(Ack::Applied);
         }
         let mut groups = groups.clone();
@@ -257,7 +259,7 @@ impl StateChange {
         let series = Vec::new();
         // Tombstones of expired series are never looked up by id.
         let id = DeleteId(0);
-        let range = TimeRange { from_ms: i64::MIN, to_ms };
+        let range = TimeRange { from: Timestamp::MIN, to };
         let tenant = tenant.clone();
         let services = Vec::new();
         let delete = Arc::new(DeleteCommand { id, tenant, groups, series, services, range });
@@ -272,16 +274,16 @@ impl StateChange {
         Ok(Ack::Applied)
     }
 
-    /// Expires closed producers up to `until_ms`, but never beyond the lowest watermark of a live
+    /// Expires closed producers up to `until`, but never beyond the lowest watermark of a live
     /// producer: that edge may still deliver batches of its earlier processes.
     fn expire_producers(
         &mut self,
         context: ApplyContext<'_>,
-        until_ms: i64,
+        until: Timestamp,
     ) -> Result<Ack, ProposeError> {
         let before = self.expired_producers.unwrap_or(context.producers.expired);
         // Most of these commands are repeated ones, which must not look at all producers.
-        if until_ms <= before.until_ms {
+        if until <= before.until {
             return Ok(Ack::Duplicate);
         }
         let known = || {
@@ -291,45 +293,45 @@ impl StateChange {
                 .into_iter()
                 .filter_map(|producer| Some((producer, self.producer_state(context, producer)?)))
         };
-        let live = known().filter(|(_, state)| !state.closed).map(|(_, state)| state.watermark_ms);
-        let until_ms = live.fold(until_ms, i64::min);
-        if until_ms <= before.until_ms {
+        let live = known().filter(|(_, state)| !state.closed).map(|(_, state)| state.watermark);
+        let until = live.fold(until, Timestamp::min);
+        if until <= before.until {
             return Ok(Ack::Duplicate);
         }
         let has_no_batch = |state: &ProducerState| state.last == Seq(0);
         let has_watermark_or_no_data =
-            |state: &ProducerState| state.watermark_ms > i64::MIN || has_no_batch(state);
+            |state: &ProducerState| state.watermark > Timestamp::MIN || has_no_batch(state);
         let is_expired = |state: &ProducerState| {
-            state.closed && has_watermark_or_no_data(state) && state.watermark_ms <= until_ms
+            state.closed && has_watermark_or_no_data(state) && state.watermark <= until
         };
         let expired = known().filter(|(_, state)| is_expired(state));
         let expired: Vec<_> =
-            expired.map(|(producer, state)| (producer, state.watermark_ms)).collect();
-        let watermarks = expired.iter().map(|(_, watermark_ms)| *watermark_ms);
-        let max_watermark_ms = watermarks.fold(before.max_watermark_ms, i64::max);
+            expired.map(|(producer, state)| (producer, state.watermark)).collect();
+        let watermarks = expired.iter().map(|(_, watermark)| *watermark);
+        let max_watermark = watermarks.fold(before.max_watermark, Timestamp::max);
         for (producer, _) in expired {
             self.producers.remove(&producer);
             self.removed_producers.insert(producer);
         }
-        self.expired_producers = Some(ExpiredProducers { until_ms, max_watermark_ms });
+        self.expired_producers = Some(ExpiredProducers { until, max_watermark });
         Ok(Ack::Applied)
     }
 
     /// Whether a message comes from an expired producer, if the shard has no state for its
     /// producer: the message's watermark is not above the limit up to which producers have expired.
     fn is_expired(&self, context: ApplyContext<'_>, message: &ProducerMessage) -> bool {
-        let ExpiredProducers { until_ms, .. } =
+        let ExpiredProducers { until, .. } =
             self.expired_producers.unwrap_or(context.producers.expired);
-        let watermark_ms = match message {
-            ProducerMessage::Batch(batch) => batch.watermark_ms,
-            ProducerMessage::Watermark { watermark_ms, .. } => *watermark_ms,
+        let watermark = match message {
+            ProducerMessage::Batch(batch) => Timestamp::from_ms(batch.watermark_ms),
+            ProducerMessage::Watermark { watermark_ms, .. } => Timestamp::from_ms(*watermark_ms),
             ProducerMessage::Gap { .. }
             | ProducerMessage::Close { .. }
             | ProducerMessage::Exemplars { .. } => return false,
         };
         // A message without a watermark may come from a new producer: batches that an edge recovers
         // after a crash have none.
-        watermark_ms > i64::MIN && watermark_ms <= until_ms
+        watermark > Timestamp::MIN && watermark <= until
     }
 
     /// The producer's state after the commands planned so far.
@@ -373,7 +375,7 @@ impl StateChange {
         &mut self,
         context: ApplyContext<'_>,
         batch: &DeltaBatch,
-        received_ms: i64,
+        received: Timestamp,
     ) -> Result<HeadBatch, String> {
         if batch.shard != context.shard {
             return Err(format!("the batch is for shard {}", batch.shard));
@@ -386,23 +388,23 @@ impl StateChange {
                 batch.digest
             ));
         }
-        self.read_payload(context, &batch.payload, received_ms)
+        self.read_payload(context, &batch.payload, received)
     }
 
     fn read_payload(
         &mut self,
         context: ApplyContext<'_>,
         payload: &[u8],
-        received_ms: i64,
+        received: Timestamp,
     ) -> Result<HeadBatch, String> {
         let is_home = |series_ref: SeriesRef| series_ref.shard(context.shards) == context.shard.0;
         let mut expired = 0;
         let mut ahead = 0;
         let mut too_large = 0;
-        let latest_ms = received_ms.saturating_add(MAX_AHEAD_MS);
+        let latest = received.saturating_add(MAX_AHEAD);
         let head_batch = HeadBatch::read(
             payload,
-            received_ms,
+            received,
             is_home,
             context.active_series,
             |tenant, labels, points| {
@@ -412,16 +414,16 @@ impl StateChange {
                     too_large += points.len() as u64;
                     return &[];
                 }
-                let until = |time_ms| points.partition_point(|point| point.0 <= time_ms);
-                let first = until(self.planned_cutoffs(context, tenant).samples_ms);
-                let end = until(latest_ms).max(first);
+                let until = |time| points.partition_point(|point| point.0 <= time);
+                let first = until(self.planned_cutoffs(context, tenant).samples);
+                let end = until(latest).max(first);
                 expired += first as u64;
                 ahead += (points.len() - end) as u64;
                 &points[first..end]
             },
         );
         let (head_batch, indexed_bytes) = head_batch.map_err(|error| error.to_string())?;
-        self.received_ms = Some(received_ms);
+        self.received = Some(received);
         self.indexed_bytes += indexed_bytes;
         self.samples_too_large += too_large;
         self.samples_expired += expired;
@@ -448,7 +450,6 @@ mod tests {
         Tenant, WindowEnd,
     };
     use tributary_proto::{BootId, EdgeId};
-    use tributary_runtime::DAY_MS;
 
     use super::*;
 
@@ -500,7 +501,8 @@ mod tests {
         for number in 0..series {
             let labels =
                 Labels::from_pairs([("a", "x".repeat(label_bytes)), ("n", number.to_string())]);
-            let points = (0..days).map(|day| (day * DAY_MS + 1, SampleValue::Float(0))).collect();
+            let time = |day| Timestamp::from_ms(1) + Millis::from_days(day);
+            let points = (0..days).map(|day| (time(day), SampleValue::Float(0))).collect();
             let id = SeriesId::from_labels(&tenant, &labels);
             deltas.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
         }
@@ -519,7 +521,7 @@ mod tests {
             (&too_long.responses[..], too_long.samples_too_large),
             (&[Ok(Ack::AppliedInPart)][..], 720)
         );
-        assert!(propose_with(Layout::new(1, vec![]).unwrap(), 20_000, true).is_err());
+        assert!(propose_with(Layout::new(Millis::ONE, vec![]).unwrap(), 20_000, true).is_err());
     }
 
     #[test]

@@ -9,9 +9,9 @@ use tributary_disk::Snapshot;
 use tributary_model::Tenant;
 use tributary_model::codec::DecodeError;
 use tributary_proto::ProducerId;
+use tributary_time::Millis;
 
 use crate::delete::DeleteCommand;
-use crate::family::DAY_MS;
 use crate::family::commit::CheckpointRow;
 use crate::log_position::Leader;
 use crate::run::RunList;
@@ -20,7 +20,7 @@ use crate::shard::apply::plan::{ApplyContext, StateChange, plan_apply};
 use crate::shard::model::active_series::ActiveSeriesCache;
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
-use crate::shard::model::contents::LATE_BATCH_MS;
+use crate::shard::model::contents::LATE_BATCH;
 use crate::shard::model::head::{IndexEntry, TenantBatch};
 use crate::shard::model::ingested_samples::remove_counts_until;
 use crate::shard::model::options::ShardOptions;
@@ -170,13 +170,13 @@ impl ShardState {
             let cutoffs = self.view.cutoffs(&tenant);
             Arc::make_mut(&mut self.view.data_mut().deletes).remove_expired(&tenant, cutoffs);
         }
-        for (tenant, until_ms) in change.expired_counts {
-            remove_counts_until(&mut self.view.data_mut().ingested, &tenant, until_ms);
+        for (tenant, until) in change.expired_counts {
+            remove_counts_until(&mut self.view.data_mut().ingested, &tenant, until);
             // Marks the tenant as changed, for the next checkpoint.
             self.changed.cutoffs.insert(tenant);
         }
-        if let Some(received_ms) = change.received_ms {
-            self.active_series.advance_to(received_ms);
+        if let Some(received) = change.received {
+            self.active_series.advance_to(received);
         }
         for batch in change.batches {
             for (tenant, tenant_batch) in batch.tenants() {
@@ -200,7 +200,8 @@ impl ShardState {
             self.active_series.insert(tenant, day, series_ref.id(), options.active_series_bytes);
         }
         for layout_batch in &tenant_batch.layouts {
-            if layout_batch.first_end.0 < layout_batch.received_ms.saturating_sub(LATE_BATCH_MS) {
+            if layout_batch.first_end.timestamp() < layout_batch.received.saturating_sub(LATE_BATCH)
+            {
                 self.view.contents.note_changed_history(tenant, self.view.applied + 1);
             }
             let key = (tenant.clone(), layout_batch.id);
@@ -208,8 +209,8 @@ impl ShardState {
                 Arc::make_mut(&mut self.view.data_mut().layouts)
                     .insert(key.clone(), layout_batch.layout.clone());
             }
-            Arc::make_mut(&mut self.view.data_mut().layouts_used_ms)
-                .insert(key, layout_batch.received_ms);
+            Arc::make_mut(&mut self.view.data_mut().layouts_last_used)
+                .insert(key, layout_batch.received);
         }
     }
 
@@ -237,7 +238,7 @@ impl ShardState {
             let cutoffs = self.view.cutoffs(tenant);
             let mut oldest = self.view.catalogue.lists(tenant).map(RunList::first);
             oldest.any(|run| {
-                run.period().to_ms.saturating_add(DAY_MS) <= run.content.cutoff_ms(cutoffs)
+                run.period().to.saturating_add(Millis::DAY) <= run.content.cutoff(cutoffs)
             })
         })
     }

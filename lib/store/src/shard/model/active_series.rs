@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use tributary_model::Tenant;
+use tributary_time::{Millis, Timestamp};
 
 use crate::family::Day;
 
@@ -16,9 +17,9 @@ use crate::family::Day;
 /// day can always grow to one share, so that one tenant cannot take the cache from all others.
 const TENANT_SHARES: usize = 64;
 /// The time without data after which a day other than the current one is evicted.
-const IDLE_MS: u64 = 10 * 60_000;
+const IDLE_TIME: Millis = Millis::from_mins(10);
 /// The interval between two searches for idle days.
-const SWEEP_EVERY_MS: u64 = 60_000;
+const SWEEP_EVERY: Millis = Millis::MINUTE;
 /// The memory of a day without its table, in bytes.
 const DAY_BYTES: usize = 256;
 
@@ -26,9 +27,9 @@ const DAY_BYTES: usize = 256;
 pub(crate) struct ActiveSeriesCache {
     tenants: BTreeMap<Tenant, BTreeMap<Day, IndexedSeries>>,
     /// When the last batch was received.
-    now_ms: i64,
+    now: Timestamp,
     /// When the cache last searched for idle days.
-    swept_ms: i64,
+    swept_at: Timestamp,
     /// The memory of all tenants' tables for the current day, in bytes.
     current_bytes: usize,
     /// The memory of the tables for all other days, in bytes.
@@ -40,7 +41,7 @@ struct IndexedSeries {
     /// The lower half of each id, which is a hash of all labels.
     ids: HashSet<u64>,
     /// When a batch last had data of this day.
-    used_ms: i64,
+    last_used: Timestamp,
 }
 
 impl ActiveSeriesCache {
@@ -50,19 +51,21 @@ impl ActiveSeriesCache {
     }
 
     /// Sets the time, and drops the days that have become idle.
-    pub(crate) fn advance_to(&mut self, now_ms: i64) {
-        let today = Day::containing(now_ms);
-        let is_same_day = today == Day::containing(self.now_ms);
-        self.now_ms = now_ms;
+    pub(crate) fn advance_to(&mut self, now: Timestamp) {
+        let today = Day::containing(now);
+        let is_same_day = today == Day::containing(self.now);
+        self.now = now;
         // The clocks of the cores differ, so the time can also go back.
-        if is_same_day && now_ms.abs_diff(self.swept_ms) < SWEEP_EVERY_MS {
+        if is_same_day && now.abs_diff(self.swept_at) < SWEEP_EVERY {
             return;
         }
-        self.swept_ms = now_ms;
+        self.swept_at = now;
         self.current_bytes = 0;
         self.other_bytes = 0;
         for days in self.tenants.values_mut() {
-            days.retain(|day, indexed| *day == today || now_ms.abs_diff(indexed.used_ms) < IDLE_MS);
+            days.retain(|day, indexed| {
+                *day == today || now.abs_diff(indexed.last_used) < IDLE_TIME
+            });
             for (day, indexed) in days {
                 if *day == today {
                     self.current_bytes += indexed.bytes();
@@ -77,7 +80,7 @@ impl ActiveSeriesCache {
     /// Notes that a batch has data of a day.
     pub(crate) fn touch(&mut self, tenant: &Tenant, day: Day) {
         if let Some(indexed) = self.tenants.get_mut(tenant).and_then(|days| days.get_mut(&day)) {
-            indexed.used_ms = self.now_ms;
+            indexed.last_used = self.now;
         }
     }
 
@@ -86,7 +89,7 @@ impl ActiveSeriesCache {
         // The current day has half of the budget, so that a backfill leaves capacity for it. A
         // table may double once more at the limit.
         let limit_bytes = budget_bytes / 4;
-        let is_current = day == Day::containing(self.now_ms);
+        let is_current = day == Day::containing(self.now);
         let bytes = if is_current { &mut self.current_bytes } else { &mut self.other_bytes };
         let known = self.tenants.get_mut(tenant).and_then(|days| days.get_mut(&day));
         let own_bytes = known.as_deref().map_or(0, IndexedSeries::bytes);
@@ -102,7 +105,7 @@ impl ActiveSeriesCache {
         };
         *bytes = bytes.saturating_sub(indexed.bytes());
         indexed.ids.insert(id as u64);
-        indexed.used_ms = self.now_ms;
+        indexed.last_used = self.now;
         *bytes += indexed.bytes();
     }
 
@@ -130,19 +133,18 @@ impl IndexedSeries {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::family::DAY_MS;
 
-    const NOON_MS: i64 = 10 * DAY_MS + DAY_MS / 2;
+    const NOON: Timestamp = Timestamp::from_ms(Millis::from_hours(10 * 24 + 12).as_ms());
     const TODAY: Day = Day(10);
     const LIMIT_BYTES: usize = 10_000;
 
     /// Simulates the arrival of a day's data for this many series, and returns how many of them
     /// were in the cache.
-    fn receive(cache: &mut ActiveSeriesCache, now_ms: i64, day: Day, series: u128) -> usize {
+    fn receive(cache: &mut ActiveSeriesCache, now: Timestamp, day: Day, series: u128) -> usize {
         let tenant = Tenant::default();
         let (known, new): (Vec<_>, Vec<_>) =
             (0..series).partition(|id| cache.has(&tenant, day, *id));
-        cache.advance_to(now_ms);
+        cache.advance_to(now);
         cache.touch(&tenant, day);
         for id in new {
             cache.insert(&tenant, day, id, 4 * LIMIT_BYTES);
@@ -154,7 +156,7 @@ mod tests {
     fn more_series_than_fit_displace_none() {
         let mut cache = ActiveSeriesCache::default();
         let known =
-            [0, 1, 2, 3].map(|hour| receive(&mut cache, NOON_MS + hour * 3_600_000, TODAY, 9000));
+            [0, 1, 2, 3].map(|hour| receive(&mut cache, NOON + hour * Millis::HOUR, TODAY, 9000));
         assert!(known[1] > LIMIT_BYTES / 11 && known[1..] == [known[1]; 3], "{known:?}");
         assert!((LIMIT_BYTES..2 * LIMIT_BYTES).contains(&cache.bytes()), "{}", cache.bytes());
     }
@@ -162,7 +164,7 @@ mod tests {
     #[test]
     fn a_tenant_gets_capacity_beside_one_that_has_filled_the_cache() {
         let mut cache = ActiveSeriesCache::default();
-        cache.advance_to(NOON_MS);
+        cache.advance_to(NOON);
         let small = Tenant::new("small").unwrap();
         for (tenant, series) in [(&Tenant::default(), 100_000), (&small, 200)] {
             for id in 0..series {
@@ -177,24 +179,24 @@ mod tests {
     fn a_backfill_leaves_capacity_for_the_current_day() {
         let mut cache = ActiveSeriesCache::default();
         for day in -1000..10 {
-            receive(&mut cache, NOON_MS, Day(day), 100);
+            receive(&mut cache, NOON, Day(day), 100);
         }
         assert!(cache.bytes() < 2 * LIMIT_BYTES);
-        assert_eq!([(); 2].map(|()| receive(&mut cache, NOON_MS, TODAY, 500)), [0, 500]);
+        assert_eq!([(); 2].map(|()| receive(&mut cache, NOON, TODAY, 500)), [0, 500]);
     }
 
     #[test]
     fn another_day_stays_only_while_it_gets_data() {
         let mut cache = ActiveSeriesCache::default();
         let tenant = Tenant::default();
-        receive(&mut cache, NOON_MS, TODAY, 5);
+        receive(&mut cache, NOON, TODAY, 5);
         let known =
-            [0, 9, 18].map(|minute| receive(&mut cache, NOON_MS + minute * 60_000, Day(3), 5));
+            [0, 9, 18].map(|minute| receive(&mut cache, NOON + minute * Millis::MINUTE, Day(3), 5));
         assert_eq!(known, [0, 5, 5]);
-        cache.advance_to(NOON_MS + 28 * 60_000);
+        cache.advance_to(NOON + Millis::from_mins(28));
         assert!(cache.has(&tenant, TODAY, 1) && !cache.has(&tenant, Day(3), 1));
         assert!(!cache.has(&Tenant::new("other").unwrap(), TODAY, 1));
-        cache.advance_to(NOON_MS + DAY_MS);
+        cache.advance_to(NOON + Millis::DAY);
         assert_eq!(cache.bytes(), 0);
     }
 }

@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use tributary_model::Tenant;
+use tributary_time::Millis;
 
 use crate::delete::TimeRange;
 use crate::family::Day;
@@ -205,7 +206,7 @@ impl Catalogue {
             } else if range.intersection(period) == period {
                 parts.retain(|part| {
                     part.last_checkpoint > month.last_checkpoint
-                        || !period.contains(part.start_ms.saturating_add(1))
+                        || !period.contains(part.start.saturating_add(Millis::ONE))
                 });
                 parts.push(month);
             }
@@ -265,5 +266,5 @@ impl Catalogue {
 }
 
 fn time_range(days: &RangeInclusive<Day>) -> TimeRange {
-    TimeRange { from_ms: days.start().range().from_ms, to_ms: days.end().range().to_ms }
+    TimeRange { from: days.start().range().from, to: days.end().range().to }
 }

@@ -8,10 +8,10 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use tributary_model::{Family, Tenant};
+use tributary_time::{Millis, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::definition::SeriesRef;
-use crate::family::DAY_MS;
 use crate::run::{Content, SeriesKind};
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::head::TenantBatch;
@@ -19,7 +19,7 @@ use crate::shard::model::layouts::Layouts;
 
 /// The delay from which a batch counts as late: one of its windows ended more than this long before
 /// the shard received it.
-pub const LATE_BATCH_MS: i64 = 2 * 60_000;
+pub const LATE_BATCH: Millis = Millis::from_mins(2);
 
 /// The summaries of all tenants of a shard, which its views share.
 #[derive(Default)]
@@ -34,9 +34,9 @@ pub struct TenantContent {
     /// Whether the tenant has aggregates in this shard. A service has its aggregates in only one of
     /// the shards that have its label sets.
     pub(crate) has_aggregates: bool,
-    /// The metrics of the stored series that have samples after `metrics_from_ms`.
+    /// The metrics of the stored series that have samples after `metrics_from`.
     pub(crate) metrics: NameFilter,
-    pub(crate) metrics_from_ms: i64,
+    pub(crate) metrics_from: Timestamp,
     /// True while `metrics` still lacks the metrics that were on disk when the shard was opened.
     pub(crate) lacks_old_metrics: bool,
     /// The last log entry with a late batch or a delete. It is 0 if there was none since the shard
@@ -63,7 +63,7 @@ impl Contents {
                 .iter()
                 .any(|index| !catalogue.runs(tenant, index(SeriesKind::Aggregates)).is_empty());
             if let Some(last) = catalogue.last(tenant, Content::Index(SeriesKind::Series)) {
-                content.metrics_from_ms = last.start_ms.saturating_sub(DAY_MS);
+                content.metrics_from = last.start.saturating_sub(Millis::DAY);
                 content.lacks_old_metrics = true;
             }
         }
@@ -109,8 +109,8 @@ impl Contents {
 
 impl TenantContent {
     /// Whether a stored series with this metric name may have samples after a time.
-    pub fn may_have_metric(&self, name: NameFilter, after_ms: i64) -> bool {
-        self.lacks_old_metrics || after_ms < self.metrics_from_ms || self.metrics.contains(name)
+    pub fn may_have_metric(&self, name: NameFilter, after: Timestamp) -> bool {
+        self.lacks_old_metrics || after < self.metrics_from || self.metrics.contains(name)
     }
 }
 
@@ -121,7 +121,7 @@ impl Default for TenantContent {
             has_otlp_counters: false,
             has_aggregates: false,
             metrics: NameFilter::default(),
-            metrics_from_ms: i64::MIN,
+            metrics_from: Timestamp::MIN,
             lacks_old_metrics: false,
             history_changed_by: 0,
         }

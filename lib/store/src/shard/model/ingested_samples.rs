@@ -11,12 +11,13 @@ use std::ops::RangeInclusive;
 
 use rpds::RedBlackTreeMapSync;
 use tributary_model::{Family, Layout, Tenant};
+use tributary_time::{Millis, Timestamp};
 
-use crate::family::{DAY_MS, Day, TimePartition};
+use crate::family::{Day, TimePartition};
 
 /// The number of samples, by tenant and start of the month. Each batch changes it, so versions share
 /// their nodes: a copy of all tenants and months would cost more with each month.
-pub(crate) type IngestedSamples = RedBlackTreeMapSync<(Tenant, i64), u64>;
+pub(crate) type IngestedSamples = RedBlackTreeMapSync<(Tenant, Timestamp), u64>;
 
 /// The number of samples in a batch, by day. Most batches have one day only.
 #[derive(Clone, Debug, Default)]
@@ -52,25 +53,29 @@ impl SamplesByDay {
 
     pub(crate) fn add_to(&self, tenant: &Tenant, ingested: &mut IngestedSamples) {
         for (day, samples) in &self.0 {
-            let month_ms = TimePartition::Month.start(i64::from(day.0) * DAY_MS + 1);
-            let key = (tenant.clone(), month_ms);
+            let month = TimePartition::Month.start(day.start() + Millis::ONE);
+            let key = (tenant.clone(), month);
             let before = ingested.get(&key).copied().unwrap_or(0);
             ingested.insert_mut(key, before + samples);
         }
     }
 }
 
-/// Removes a tenant's months that ended by `until_ms`.
-pub(crate) fn remove_counts_until(ingested: &mut IngestedSamples, tenant: &Tenant, until_ms: i64) {
-    let months = ingested.range(months_from(tenant, i64::MIN)).map(|(key, _)| key.clone());
+/// Removes a tenant's months that ended by `until`.
+pub(crate) fn remove_counts_until(
+    ingested: &mut IngestedSamples,
+    tenant: &Tenant,
+    until: Timestamp,
+) {
+    let months = ingested.range(months_from(tenant, Timestamp::MIN)).map(|(key, _)| key.clone());
     let ended: Vec<_> =
-        months.filter(|(_, month_ms)| TimePartition::Month.end(*month_ms) <= until_ms).collect();
+        months.filter(|(_, month)| TimePartition::Month.end(*month) <= until).collect();
     for key in ended {
         ingested.remove_mut(&key);
     }
 }
 
-/// The range of a tenant's months in [`IngestedSamples`], from `from_ms` on.
-pub(crate) fn months_from(tenant: &Tenant, from_ms: i64) -> RangeInclusive<(Tenant, i64)> {
-    (tenant.clone(), from_ms)..=(tenant.clone(), i64::MAX)
+/// The range of a tenant's months in [`IngestedSamples`] that start at `from` or later.
+pub(crate) fn months_from(tenant: &Tenant, from: Timestamp) -> RangeInclusive<(Tenant, Timestamp)> {
+    (tenant.clone(), from)..=(tenant.clone(), Timestamp::MAX)
 }

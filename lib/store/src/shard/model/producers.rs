@@ -17,6 +17,7 @@ use std::sync::{Arc, OnceLock};
 use rpds::RedBlackTreeMapSync;
 use tributary_proto::link::{EdgeProducers, OpenProducer};
 use tributary_proto::{Ack, BootId, Digest, EdgeId, ProducerId, ProducerMessage, Seq};
+use tributary_time::Timestamp;
 
 use crate::family::commit::{DIGESTS_KEPT, ExpiredProducers, ProducerState};
 
@@ -29,7 +30,7 @@ const MAX_LISTED: usize = 64;
 pub(crate) struct Producers {
     live: RedBlackTreeMapSync<ProducerId, ProducerState>,
     /// The watermarks of `live`, cached when a query first asks for them.
-    watermarks: OnceLock<Arc<[(ProducerId, i64)]>>,
+    watermarks: OnceLock<Arc<[(ProducerId, Timestamp)]>>,
     /// The closed and the suspended producers. Each restart of an edge adds one.
     closed: RedBlackTreeMapSync<ProducerId, ProducerState>,
     pub(crate) expired: ExpiredProducers,
@@ -50,18 +51,18 @@ pub(crate) enum Decision {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Completeness {
     /// The completeness time. `None` if the shard has no watermark of any producer.
-    pub complete_to_ms: Option<i64>,
+    pub complete_to: Option<Timestamp>,
     /// Each live producer's watermark.
-    pub live: Arc<[(ProducerId, i64)]>,
+    pub live: Arc<[(ProducerId, Timestamp)]>,
 }
 
 impl Completeness {
     /// The time up to which the shard is complete if only some edges are waited for.
-    pub fn for_awaited_edges(&self, is_awaited: impl Fn(EdgeId) -> bool) -> Option<i64> {
+    pub fn for_awaited_edges(&self, is_awaited: impl Fn(EdgeId) -> bool) -> Option<Timestamp> {
         let awaited = self.live.iter().filter(|(producer, _)| is_awaited(producer.edge));
-        let lowest = awaited.map(|(_, watermark_ms)| *watermark_ms).min();
-        let latest = || self.live.iter().map(|(_, watermark_ms)| *watermark_ms).max();
-        lowest.or_else(latest).or(self.complete_to_ms)
+        let lowest = awaited.map(|(_, watermark)| *watermark).min();
+        let latest = || self.live.iter().map(|(_, watermark)| *watermark).max();
+        lowest.or_else(latest).or(self.complete_to)
     }
 }
 
@@ -95,7 +96,8 @@ impl Producers {
         let boots = with_boot(0)..=with_boot(u8::MAX);
         let mut listed = EdgeProducers::default();
         for (producer, state) in self.live.range(boots.clone()).chain(self.closed.range(boots)) {
-            let watermark_ms = (state.watermark_ms > i64::MIN).then_some(state.watermark_ms);
+            let watermark_ms =
+                (state.watermark > Timestamp::MIN).then_some(state.watermark.as_ms());
             if state.closed && !state.is_suspended {
                 listed.closed_to_ms = listed.closed_to_ms.max(watermark_ms);
             } else if listed.open.len() < MAX_LISTED {
@@ -109,22 +111,22 @@ impl Producers {
     pub(crate) fn completeness(&self) -> Completeness {
         // Each query calls this for each shard, and an iterator over these maps allocates memory.
         let live = Arc::clone(self.watermarks.get_or_init(|| {
-            self.live.iter().map(|(producer, state)| (*producer, state.watermark_ms)).collect()
+            self.live.iter().map(|(producer, state)| (*producer, state.watermark)).collect()
         }));
-        let lowest_live = live.iter().map(|(_, watermark_ms)| *watermark_ms).min();
+        let lowest_live = live.iter().map(|(_, watermark)| *watermark).min();
         let highest_closed = || {
-            let closed = self.closed.values().map(|state| state.watermark_ms);
+            let closed = self.closed.values().map(|state| state.watermark);
             // A producer that was closed without a watermark does not count.
-            closed.chain([self.expired.max_watermark_ms]).filter(|ms| *ms > i64::MIN).max()
+            closed.chain([self.expired.max_watermark]).filter(|time| *time > Timestamp::MIN).max()
         };
-        Completeness { complete_to_ms: lowest_live.or_else(highest_closed), live }
+        Completeness { complete_to: lowest_live.or_else(highest_closed), live }
     }
 }
 
 /// Decides whether a producer's message is applied, or only acknowledged. `known` is the producer's
 /// state, if the shard has one.
 pub(crate) fn decide(known: Option<&ProducerState>, message: &ProducerMessage) -> Decision {
-    let fresh = ProducerState { watermark_ms: i64::MIN, ..ProducerState::default() };
+    let fresh = ProducerState { watermark: Timestamp::MIN, ..ProducerState::default() };
     let state = known.unwrap_or(&fresh);
     let live = || ProducerState { closed: false, is_suspended: false, ..state.clone() };
     let is_closed = state.closed && !state.is_suspended;
@@ -143,15 +145,16 @@ pub(crate) fn decide(known: Option<&ProducerState>, message: &ProducerMessage) -
         }
         // A later batch overtook the message, and carried a watermark of its own.
         _ if message.after() < state.last => return Decision::Ack(Ack::Duplicate),
-        ProducerMessage::Watermark { watermark_ms, .. } => {
-            ProducerState { watermark_ms: state.watermark_ms.max(*watermark_ms), ..live() }
-        }
+        ProducerMessage::Watermark { watermark_ms, .. } => ProducerState {
+            watermark: state.watermark.max(Timestamp::from_ms(*watermark_ms)),
+            ..live()
+        },
         ProducerMessage::Gap { until, .. } => {
             ProducerState { last: state.last.max(*until), digests: Default::default(), ..live() }
         }
         ProducerMessage::Batch(batch) => {
-            let watermark_ms = state.watermark_ms.max(batch.watermark_ms);
-            let mut next = ProducerState { last: batch.seq, watermark_ms, ..live() };
+            let watermark = state.watermark.max(Timestamp::from_ms(batch.watermark_ms));
+            let mut next = ProducerState { last: batch.seq, watermark, ..live() };
             if next.digests.len() >= DIGESTS_KEPT {
                 next.digests.pop_front();
             }
@@ -237,7 +240,7 @@ mod tests {
         for (step, (message, expected)) in script.iter().enumerate() {
             assert_eq!(propose(&mut state, message), *expected, "step {step}: {message:?}");
         }
-        assert_eq!(state.expect("the producer is known").watermark_ms, 20);
+        assert_eq!(state.expect("the producer is known").watermark, Timestamp::from_ms(20));
     }
 
     #[test]
@@ -294,15 +297,19 @@ mod tests {
     #[test]
     fn completeness_is_the_lowest_live_watermark_and_outlives_the_last_producer() {
         let mut producers = Producers::default();
-        assert_eq!(producers.completeness().complete_to_ms, None);
-        let live = |watermark_ms| ProducerState { watermark_ms, ..ProducerState::default() };
+        assert_eq!(producers.completeness().complete_to, None);
+        let at = Timestamp::from_ms;
+        let live = |watermark_ms| ProducerState {
+            watermark: at(watermark_ms),
+            ..ProducerState::default()
+        };
         producers.insert(producer(1), live(30));
         producers.insert(producer(2), live(20));
-        assert_eq!(producers.completeness().complete_to_ms, Some(20));
+        assert_eq!(producers.completeness().complete_to, Some(at(20)));
         producers.insert(producer(2), ProducerState { closed: true, ..live(20) });
-        assert_eq!(producers.completeness().complete_to_ms, Some(30));
+        assert_eq!(producers.completeness().complete_to, Some(at(30)));
         producers.insert(producer(1), ProducerState { closed: true, ..live(30) });
-        assert_eq!(producers.completeness().complete_to_ms, Some(30));
+        assert_eq!(producers.completeness().complete_to, Some(at(30)));
         assert!(producers.completeness().live.is_empty());
     }
 }

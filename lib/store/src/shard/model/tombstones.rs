@@ -20,6 +20,7 @@
 //! run contains such data. The deletion of a tenant **erases** its counters too.
 
 use tributary_model::{Exemplars, Point, Tenant, WindowEnd};
+use tributary_time::Millis;
 
 use crate::definition::SeriesRef;
 use crate::delete::{DeleteCommand, DeleteId, TimeRange};
@@ -181,18 +182,18 @@ impl SeriesTombstones<'_> {
         version: WriteVersion,
         points: impl Iterator<Item = Point>,
     ) -> impl Iterator<Item = Point> {
-        let hides = move |tombstone: &Tombstone, time_ms| {
-            tombstone.applies_to(version) && tombstone.delete.range.contains(time_ms)
+        let hides = move |tombstone: &Tombstone, time| {
+            tombstone.applies_to(version) && tombstone.delete.range.contains(time)
         };
-        points.filter(move |(time_ms, _)| {
-            !self.tombstones.iter().any(|tombstone| hides(tombstone, *time_ms))
+        points.filter(move |(time, _)| {
+            !self.tombstones.iter().any(|tombstone| hides(tombstone, *time))
         })
     }
 
     /// Removes the exemplars of deleted minutes, as there is one for each minute.
     pub(crate) fn hide_exemplars(&self, version: WriteVersion, exemplars: &mut Exemplars) {
         for tombstone in self.tombstones.iter().filter(|tombstone| tombstone.applies_to(version)) {
-            exemplars.retain(|minute_ms| !tombstone.delete.range.contains(minute_ms));
+            exemplars.retain(|minute| !tombstone.delete.range.contains(minute));
         }
     }
 }
@@ -245,8 +246,8 @@ impl Tombstone {
 
     /// Whether the whole range has expired, so that there is nothing left to hide.
     pub(crate) fn is_expired(&self, cutoffs: RetentionCutoffs) -> bool {
-        let expired_ms = cutoffs.hours_ms.min(cutoffs.exemplars_ms).min(cutoffs.samples_ms);
-        !self.is_expired_series && self.delete.range.to_ms <= expired_ms
+        let expired_to = cutoffs.hours.min(cutoffs.exemplars).min(cutoffs.samples);
+        !self.is_expired_series && self.delete.range.to <= expired_to
     }
 
     /// Whether the series has expired and no run contains its data any more.
@@ -258,12 +259,13 @@ impl Tombstone {
         let range = self.delete.range;
         if self.erases() {
             for windows in [&mut block.visible, &mut block.hidden] {
-                windows.move_to(&mut Windows::default(), |window| window.end.0 <= range.to_ms);
+                windows
+                    .move_to(&mut Windows::default(), |window| window.end.timestamp() <= range.to);
             }
             return;
         }
         block.visible.move_to(&mut block.hidden, |window| {
-            let is_deleted = range.contains(self.cutoffs.window(window.end).0);
+            let is_deleted = range.contains(self.cutoffs.window(window.end).timestamp());
             if is_deleted {
                 window.end = self.silent_end(window.end);
                 window.first = window.end;
@@ -278,6 +280,6 @@ impl Tombstone {
         if self.cutoffs.tier(end) != Some(Tier::Raw) {
             return end;
         }
-        WindowEnd(HOUR.start(end.0).max(self.delete.range.from_ms) + 1)
+        WindowEnd::at(HOUR.start(end.timestamp()).max(self.delete.range.from) + Millis::ONE)
     }
 }

@@ -9,11 +9,12 @@ use tributary_disk::{ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, S
 use tributary_model::{GroupId, Layout, LayoutId, Tenant};
 use tributary_proto::link::EdgeProducers;
 use tributary_proto::{EdgeId, ProducerMessage, Seq, ShardId};
+use tributary_time::{Millis, Timestamp};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
-use crate::family::{CutoffsByTenant, DAY_MS, Damaged, Day, RetentionCutoffs, TimePartition};
+use crate::family::{CutoffsByTenant, Damaged, Day, RetentionCutoffs, TimePartition};
 use crate::run::Slice;
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::contents::Contents;
@@ -49,7 +50,7 @@ pub struct ViewData {
     pub(crate) head: Head,
     pub(crate) layouts: Arc<Layouts>,
     /// When a batch with each layout was last received.
-    pub(crate) layouts_used_ms: Arc<BTreeMap<(Tenant, LayoutId), i64>>,
+    pub(crate) layouts_last_used: Arc<BTreeMap<(Tenant, LayoutId), Timestamp>>,
     pub(crate) cutoffs: Arc<CutoffsByTenant>,
     pub(crate) deletes: Arc<TombstoneSet>,
     pub(crate) producers: Arc<Producers>,
@@ -197,10 +198,11 @@ impl View {
     pub fn layouts_with_last_use(
         &self,
         tenant: &Tenant,
-    ) -> impl Iterator<Item = (i64, &Arc<Layout>)> {
-        let used_ms =
-            |id| self.layouts_used_ms.get(&(tenant.clone(), id)).copied().unwrap_or(i64::MIN);
-        self.layouts(tenant).map(move |(id, layout)| (used_ms(id), layout))
+    ) -> impl Iterator<Item = (Timestamp, &Arc<Layout>)> {
+        let last_used = |id| {
+            self.layouts_last_used.get(&(tenant.clone(), id)).copied().unwrap_or(Timestamp::MIN)
+        };
+        self.layouts(tenant).map(move |(id, layout)| (last_used(id), layout))
     }
 
     /// A hash of the last batch of each live producer and of the cutoffs. Replicas that have applied
@@ -220,42 +222,42 @@ impl View {
         hash.digest()
     }
 
-    /// The end of the last day with data of any tenant. Only days before that of `time_ms` count.
-    pub fn latest_before(&self, time_ms: i64) -> Option<i64> {
+    /// The end of the last day with data of any tenant. Only days before that of `time` count.
+    pub fn latest_before(&self, time: Timestamp) -> Option<Timestamp> {
         let parts = self.catalogue.tenants().flat_map(|tenant| self.catalogue.day_parts(tenant));
         let written = parts.map(|part| part.day());
         let head_batches =
             self.head.tenants().into_iter().flat_map(|tenant| self.head.for_tenant(tenant));
         let in_head = head_batches
             .flat_map(|tenant_batch| tenant_batch.pending_index.iter().map(|entry| entry.day));
-        let before = written.chain(in_head).filter(|day| *day < Day::containing(time_ms));
-        before.max().map(|day| day.start_ms() + DAY_MS)
+        let before = written.chain(in_head).filter(|day| *day < Day::containing(time));
+        before.max().map(|day| day.start() + Millis::DAY)
     }
 
     /// The number of samples that were ingested for a tenant, in the months that are still
     /// retained. Each window of a group counts as the samples that Prometheus would store for it:
     /// its buckets, sum and count.
     pub fn samples_ingested(&self, tenant: &Tenant) -> u64 {
-        let first_ms = self.cutoffs(tenant).month_ms();
-        self.ingested.range(months_from(tenant, first_ms)).map(|(_, samples)| samples).sum()
+        let first_month = self.cutoffs(tenant).first_month();
+        self.ingested.range(months_from(tenant, first_month)).map(|(_, samples)| samples).sum()
     }
 
     /// The retained months in which the tenant has data, each with a revision that changes whenever
     /// data of that month arrives or is deleted: the number of its samples, and the log entry of
     /// its last delete. Both are the same on all replicas.
     pub fn month_revisions(&self, tenant: &Tenant) -> Vec<(TimeRange, (u64, u64))> {
-        let months = self.ingested.range(months_from(tenant, self.cutoffs(tenant).month_ms()));
-        let revisions = months.map(|(&(_, from_ms), &samples)| {
-            let to_ms = TimePartition::Month.end(from_ms);
+        let months = self.ingested.range(months_from(tenant, self.cutoffs(tenant).first_month()));
+        let revisions = months.map(|(&(_, from), &samples)| {
+            let to = TimePartition::Month.end(from);
             let deletes = self.deletes.iter().filter(|tombstone| {
                 let range = tombstone.delete.range;
                 !tombstone.is_expired_series
                     && tombstone.delete.tenant == *tenant
-                    && range.from_ms < to_ms
-                    && from_ms < range.to_ms
+                    && range.from < to
+                    && from < range.to
             });
             let last_delete = deletes.map(|tombstone| tombstone.at).max().unwrap_or(0);
-            (TimeRange { from_ms, to_ms }, (samples, last_delete))
+            (TimeRange { from, to }, (samples, last_delete))
         });
         revisions.collect()
     }
@@ -263,8 +265,8 @@ impl View {
     /// Whether the tenant had data in a month that has expired. Otherwise all its groups and series
     /// have retained data.
     pub(crate) fn has_expired_months(&self, tenant: &Tenant) -> bool {
-        let first = self.ingested.range(months_from(tenant, i64::MIN)).next();
-        first.is_some_and(|((_, month_ms), _)| *month_ms < self.cutoffs(tenant).month_ms())
+        let first = self.ingested.range(months_from(tenant, Timestamp::MIN)).next();
+        first.is_some_and(|((_, month), _)| *month < self.cutoffs(tenant).first_month())
     }
 
     /// All tenants with data in this shard.

@@ -25,7 +25,7 @@ impl View {
         family: &Family,
         matchers: &[&Matcher],
         naming: &Naming,
-        range: (i64, i64),
+        range: TimeRange,
     ) -> tributary_disk::Result<BTreeMap<GroupId, Arc<Group>>> {
         self.decode(&self.find_encoded_aggregates(tenant, family, matchers, naming, range).await?)
     }
@@ -37,7 +37,7 @@ impl View {
         family: &Family,
         matchers: &[&Matcher],
         naming: &Naming,
-        range: (i64, i64),
+        range: TimeRange,
     ) -> tributary_disk::Result<EncodedGroups> {
         if !self.contents.get(tenant).is_some_and(|content| content.has_aggregates) {
             return Ok(EncodedGroups::default());
@@ -72,7 +72,7 @@ impl View {
         tenant: &Tenant,
         matchers: &[Matcher],
         naming: &Naming,
-        range: (i64, i64),
+        range: TimeRange,
     ) -> tributary_disk::Result<BTreeMap<GroupId, Arc<Group>>> {
         let selector = MetricSelector::new(matchers, naming);
         let narrows = |matcher: &&Matcher| matcher.name() != METRIC_NAME && !matcher.matches_all();

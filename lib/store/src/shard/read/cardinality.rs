@@ -7,6 +7,7 @@ use bytes::Bytes;
 use tributary_model::codec::Reader;
 use tributary_model::{Group, GroupId, Labels, SeriesId, Tenant};
 use tributary_runtime::off_runtime;
+use tributary_time::Timestamp;
 
 use crate::definition::Definition;
 use crate::family::{self, Day};
@@ -28,7 +29,7 @@ pub struct Cardinality {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     /// The start of the day that the statistics describe. `None` if the tenant has no data.
-    pub day_ms: Option<i64>,
+    pub day: Option<Timestamp>,
     /// Number of groups or series.
     pub count: u64,
     pub fields: Vec<FieldValues>,
@@ -98,8 +99,7 @@ impl View {
                 Ok(FieldValues { name: field.name.clone(), values: field.values.into(), largest })
             });
             let fields = fields.collect::<Result<_, family::Damaged>>()?;
-            let day_ms = Some(day.start_ms());
-            Ok(Members { day_ms, count: directory.series_refs().into(), fields })
+            Ok(Members { day: Some(day.start()), count: directory.series_refs().into(), fields })
         };
         let key = parts.last().map(|part| part.rows().index_row(0)).unwrap_or_default();
         off_runtime(read).map_err(|damage| self.damaged(family::RECENT, &key, damage))

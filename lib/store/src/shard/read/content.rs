@@ -1,6 +1,7 @@
 //! Tells a query what a tenant has in a shard, before it searches there.
 
 use tributary_model::{METRIC_NAME, Tenant};
+use tributary_time::Timestamp;
 
 use crate::delete::TimeRange;
 use crate::matcher::{MatchOp, Matcher};
@@ -21,7 +22,7 @@ impl View {
             return Some(content);
         }
         // After an error the content still claims every metric, so the search meets that error too.
-        let old = Box::pin(self.metrics_after(tenant, content.metrics_from_ms)).await;
+        let old = Box::pin(self.metrics_after(tenant, content.metrics_from)).await;
         Some(old.map_or(content, |old| self.contents.add_old_metrics(tenant, old)))
     }
 
@@ -35,10 +36,10 @@ impl View {
     async fn metrics_after(
         &self,
         tenant: &Tenant,
-        from_ms: i64,
+        from: Timestamp,
     ) -> tributary_disk::Result<NameFilter> {
         let days =
-            self.retained_days(tenant, SeriesKind::Series, TimeRange { from_ms, to_ms: i64::MAX });
+            self.retained_days(tenant, SeriesKind::Series, TimeRange { from, to: Timestamp::MAX });
         let parts = days
             .iter()
             .flat_map(|days| self.catalogue.index_parts(tenant, SeriesKind::Series, days));
@@ -47,7 +48,7 @@ impl View {
         }
         let has_name = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "").expect("it is no pattern");
         let mut metrics = NameFilter::default();
-        for labels in self.find_series(tenant, &[&has_name], from_ms, i64::MAX).await?.values() {
+        for labels in self.find_series(tenant, &[&has_name], from, Timestamp::MAX).await?.values() {
             let name = labels.get(METRIC_NAME).unwrap_or_default();
             metrics.add(NameFilter::for_name(name.as_bytes()));
         }

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use tributary_model::Tenant;
 use tributary_model::codec::DecodeError;
 use tributary_runtime::off_runtime_if_large;
+use tributary_time::Timestamp;
 
 use crate::family::{Damaged, Day};
 use crate::index::decode_members;
@@ -20,36 +21,36 @@ const ROWS_PER_READ: u32 = 32;
 type Visitor<'a> = &'a mut (dyn FnMut(u128, &[u8]) -> Result<(), DecodeError> + Send);
 
 impl View {
-    /// Visits each group once that has data on the day of `day_ms`, apart from aggregates.
+    /// Visits each group once that has data on the day of `time`, apart from aggregates.
     pub async fn visit_groups_of_day(
         &self,
         tenant: &Tenant,
-        day_ms: i64,
+        time: Timestamp,
         visit: Visitor<'_>,
     ) -> tributary_disk::Result<()> {
-        self.visit_with_data(tenant, SeriesKind::Groups, Day::containing(day_ms), visit).await
+        self.visit_with_data(tenant, SeriesKind::Groups, Day::containing(time), visit).await
     }
 
-    /// Visits each stored series once that has samples on the day of `day_ms`.
+    /// Visits each stored series once that has samples on the day of `time`.
     pub async fn visit_series_of_day(
         &self,
         tenant: &Tenant,
-        day_ms: i64,
+        time: Timestamp,
         visit: Visitor<'_>,
     ) -> tributary_disk::Result<()> {
-        self.visit_with_data(tenant, SeriesKind::Series, Day::containing(day_ms), visit).await
+        self.visit_with_data(tenant, SeriesKind::Series, Day::containing(time), visit).await
     }
 
     /// Visits the groups or the stored series in the index of a day, also those that were deleted.
     pub async fn visit_index_of_day(
         &self,
         tenant: &Tenant,
-        day_ms: i64,
+        time: Timestamp,
         wants_groups: bool,
         visit: Visitor<'_>,
     ) -> tributary_disk::Result<()> {
         let kind = if wants_groups { SeriesKind::Groups } else { SeriesKind::Series };
-        self.visit_day(tenant, kind, Day::containing(day_ms), visit).await
+        self.visit_day(tenant, kind, Day::containing(time), visit).await
     }
 
     async fn visit_with_data(

@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use tributary_model::{Delta, WindowEnd};
+use tributary_time::Timestamp;
 
 use crate::counter_sum::CounterSum;
 
@@ -55,9 +56,9 @@ impl DeltaColumns {
         &self.buckets
     }
 
-    /// Number of windows that end at `time_ms` or before.
-    pub fn until(&self, time_ms: i64) -> usize {
-        self.ends.partition_point(|end| end.0 <= time_ms)
+    /// Number of windows that end at `time` or before.
+    pub fn until(&self, time: Timestamp) -> usize {
+        self.ends.partition_point(|end| end.timestamp() <= time)
     }
 
     /// The rows as deltas, whose buckets are the classic ones.
@@ -219,7 +220,7 @@ mod tests {
             prop_assert_eq!(columns.deltas().collect::<Vec<_>>(), expected.clone().into_iter().collect::<Vec<_>>());
             let mut later = CounterSum::default();
             let mut expected_later = CounterSum::default();
-            columns.add_to(columns.until(from)..columns.len(), &mut later);
+            columns.add_to(columns.until(Timestamp::from_ms(from))..columns.len(), &mut later);
             for (_, delta) in expected.range(WindowEnd(from + 1)..) {
                 expected_later.add_delta(delta, usize::from);
             }

@@ -12,6 +12,7 @@ use tributary_model::{
 };
 use tributary_model::{Family, Naming};
 use tributary_proto::Digest;
+use tributary_time::Timestamp;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::find::Wanted;
@@ -19,8 +20,6 @@ use super::windows::{WindowRequest, WindowVisitor};
 use crate::delete::TimeRange;
 use crate::run::SeriesKind;
 use crate::shard::model::view::View;
-
-const ALL_TIME: (i64, i64) = (i64::MIN, i64::MAX);
 
 impl View {
     /// Returns all deltas and samples at the resolution in which they are retained, without the
@@ -48,7 +47,8 @@ impl View {
             [(SeriesKind::Groups, families), (SeriesKind::Aggregates, aggregates)]
         {
             let wanted = Wanted { kind, families: &families, service: None };
-            let groups = self.find_by_fields(tenant, wanted, |_| true, &[], &naming, ALL_TIME);
+            let groups =
+                self.find_by_fields(tenant, wanted, |_| true, &[], &naming, TimeRange::ALL);
             found.append(&mut self.decode(&groups.await?)?);
         }
         let groups = found.into_iter();
@@ -60,7 +60,7 @@ impl View {
         &self,
         tenant: &Tenant,
     ) -> tributary_disk::Result<BTreeMap<SeriesId, Labels>> {
-        self.find_series(tenant, &[], ALL_TIME.0, ALL_TIME.1).await
+        self.find_series(tenant, &[], Timestamp::MIN, Timestamp::MAX).await
     }
 
     async fn dump_groups(
@@ -73,9 +73,9 @@ impl View {
             range: TimeRange::ALL,
             sums: true,
             buckets: true,
-            values_after_ms: i64::MIN,
+            values_after: Timestamp::MIN,
             counters: false,
-            cuts_ms: None,
+            cuts: None,
         };
         let mut dump = Dump { tenant, ids: &ids, groups, group: 0, content };
         self.read_windows(tenant, &ids, &request, &mut dump).await
@@ -96,8 +96,9 @@ impl View {
             let groups =
                 tenant_content.layouts.values().flat_map(|layout| layout.groups.keys().copied());
             let groups: Vec<_> = groups.collect::<BTreeSet<_>>().into_iter().collect();
-            for (id, history) in
-                groups.iter().zip(self.exemplars(tenant, &groups, i64::MIN, i64::MAX).await?)
+            for (id, history) in groups
+                .iter()
+                .zip(self.exemplars(tenant, &groups, Timestamp::MIN, Timestamp::MAX).await?)
             {
                 let mut w = Writer::new();
                 w.fixed(id.0.to_le_bytes());
@@ -114,7 +115,7 @@ impl View {
             bytes.extend_from_slice(&cutoffs.value());
         }
         bytes.extend(self.producers.evaluator_epoch.into_iter().flat_map(u64::to_be_bytes));
-        bytes.extend_from_slice(&self.producers.expired.until_ms.to_be_bytes());
+        bytes.extend_from_slice(&self.producers.expired.until.as_ms().to_be_bytes());
         for tombstone in self.deletes.iter().filter(|tombstone| !tombstone.is_expired_series) {
             let mut w = Writer::new();
             tombstone.delete.encode(&mut w);
@@ -130,7 +131,7 @@ impl View {
     ) -> tributary_disk::Result<()> {
         let series = self.series(tenant).await?;
         let ids: Vec<_> = series.keys().copied().collect();
-        let histories = self.samples(tenant, &ids, i64::MIN, i64::MAX).await?;
+        let histories = self.samples(tenant, &ids, Timestamp::MIN, Timestamp::MAX).await?;
         for ((id, labels), points) in series.into_iter().zip(histories) {
             if !points.is_empty() {
                 let series_content = SeriesContent { labels, points: points.into_iter().collect() };

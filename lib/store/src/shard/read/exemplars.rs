@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use tributary_model::codec::Reader;
 use tributary_model::{Exemplars, GroupId, Tenant};
+use tributary_time::Timestamp;
 
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
@@ -14,25 +15,24 @@ use crate::shard::model::view::View;
 
 impl View {
     /// Returns the exemplars of each group, in the order of `groups`, of minutes with
-    /// `from_ms < end <= to_ms`.
+    /// `from < end <= to`.
     pub async fn exemplars(
         &self,
         tenant: &Tenant,
         groups: &[GroupId],
-        from_ms: i64,
-        to_ms: i64,
+        from: Timestamp,
+        to: Timestamp,
     ) -> tributary_disk::Result<Vec<Exemplars>> {
         let mut histories = vec![Exemplars::default(); groups.len()];
-        let from_ms = from_ms.max(self.cutoffs(tenant).exemplars_ms);
-        if from_ms >= to_ms {
+        let from = from.max(self.cutoffs(tenant).exemplars);
+        if from >= to {
             return Ok(histories);
         }
         let tombstones: Vec<_> = groups
             .iter()
             .map(|id| self.deletes.for_series(tenant, SeriesRef::Group(*id)))
             .collect();
-        let slices =
-            self.catalogue.slices(tenant, Content::Exemplars, TimeRange { from_ms, to_ms });
+        let slices = self.catalogue.slices(tenant, Content::Exemplars, TimeRange { from, to });
         let ids: Vec<_> = groups.iter().map(|id| id.0).collect();
         let pages: Vec<_> = EntryReader::pages(&slices, &ids).collect();
         for ReadPage { first, ids, slices } in pages {
@@ -60,7 +60,7 @@ impl View {
             }
         }
         for history in &mut histories {
-            history.retain(|minute_ms| from_ms < minute_ms && minute_ms <= to_ms);
+            history.retain(|minute| from < minute && minute <= to);
         }
         Ok(histories)
     }

@@ -15,10 +15,11 @@ use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{
     Family, Field, Group, GroupId, Labels, METRIC_NAME, Naming, SeriesId, Tenant,
 };
+use tributary_time::{Millis, Timestamp};
 
 use crate::definition::{EncodedGroups, Sighting};
 use crate::delete::{DeleteCommand, DeleteRequest, TimeRange};
-use crate::family::{self, DAY_MS, Day};
+use crate::family::{self, Day};
 use crate::group_selector::GroupSelector;
 use crate::index::{Condition, MatchedOrdinals, Member, Search};
 use crate::matcher::{MatchOp, Matcher};
@@ -97,7 +98,7 @@ impl View {
         &self,
         tenant: &Tenant,
         selector: &GroupSelector<'_>,
-        range: (i64, i64),
+        range: TimeRange,
     ) -> tributary_disk::Result<BTreeMap<GroupId, Arc<Group>>> {
         self.decode(&self.find_encoded_groups(tenant, selector, range).await?)
     }
@@ -107,7 +108,7 @@ impl View {
         &self,
         tenant: &Tenant,
         selector: &GroupSelector<'_>,
-        range: (i64, i64),
+        range: TimeRange,
     ) -> tributary_disk::Result<EncodedGroups> {
         self.find_selected(tenant, SeriesKind::Groups, selector, range).await
     }
@@ -118,7 +119,7 @@ impl View {
         tenant: &Tenant,
         kind: SeriesKind,
         selector: &GroupSelector<'_>,
-        range: (i64, i64),
+        range: TimeRange,
     ) -> tributary_disk::Result<EncodedGroups> {
         let Some(matchers) = selector.index_matchers() else { return Ok(EncodedGroups::default()) };
         let GroupSelector { naming, metrics, families, .. } = selector;
@@ -144,7 +145,7 @@ impl View {
         is_selected: impl Fn(&Family) -> bool + Send + Sync,
         matchers: &[&Matcher],
         naming: &Naming,
-        range: (i64, i64),
+        range: TimeRange,
     ) -> tributary_disk::Result<EncodedGroups> {
         let mut groups = EncodedGroups::default();
         if !self.may_have_services(tenant, matchers.iter().copied(), naming) {
@@ -169,7 +170,6 @@ impl View {
             }
             Ok(is_selected)
         };
-        let range = TimeRange { from_ms: range.0, to_ms: range.1 };
         let search = IndexSearch {
             wanted,
             matchers: &matchers,
@@ -188,7 +188,7 @@ impl View {
         &self,
         tenant: &Tenant,
         matchers: &[&Matcher],
-        range: (i64, i64),
+        range: TimeRange,
     ) -> tributary_disk::Result<Vec<(GroupId, Labels)>> {
         // No other group has this label.
         let has_name = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "").expect("it is no pattern");
@@ -215,7 +215,6 @@ impl View {
             }
             Ok(is_selected)
         };
-        let range = TimeRange { from_ms: range.0, to_ms: range.1 };
         let search =
             IndexSearch { wanted, matchers: &matchers, main_label: METRIC_NAME, carries, range };
         self.find(tenant, search, take).await?;
@@ -225,13 +224,13 @@ impl View {
 
     /// Returns on how many days of the range the tenant's groups have data. Data that no checkpoint
     /// has written yet is not counted.
-    pub fn days(&self, tenant: &Tenant, from_ms: i64, to_ms: i64) -> usize {
-        if from_ms >= to_ms {
+    pub fn days(&self, tenant: &Tenant, from: Timestamp, to: Timestamp) -> usize {
+        if from >= to {
             return 0;
         }
-        let days = Day::containing(from_ms.saturating_add(1))..=Day::containing(to_ms);
+        let days = Day::containing(from.saturating_add(Millis::ONE))..=Day::containing(to);
         let parts = self.catalogue.index_parts(tenant, SeriesKind::Groups, &days);
-        parts.chunk_by(|part, next| part.start_ms == next.start_ms).count()
+        parts.chunk_by(|part, next| part.start == next.start).count()
     }
 
     /// Returns the series of samples that match and may have samples in the range.
@@ -239,8 +238,8 @@ impl View {
         &self,
         tenant: &Tenant,
         matchers: &[&Matcher],
-        from_ms: i64,
-        to_ms: i64,
+        from: Timestamp,
+        to: Timestamp,
     ) -> tributary_disk::Result<BTreeMap<SeriesId, Labels>> {
         let carries = |matcher: &Matcher, field: &str| matcher.name() == field;
         let wanted = Wanted { kind: SeriesKind::Series, families: &[], service: None };
@@ -254,7 +253,7 @@ impl View {
             }
             Ok(is_selected)
         };
-        let range = TimeRange { from_ms, to_ms };
+        let range = TimeRange { from, to };
         let search = IndexSearch { wanted, matchers, main_label: METRIC_NAME, carries, range };
         self.find(tenant, search, take).await?;
         Ok(series.into_iter().collect())
@@ -300,29 +299,28 @@ impl View {
     ) -> BoxFuture<'a, tributary_disk::Result<DeleteCommand>> {
         Box::pin(async move {
             let DeleteRequest { id, tenant, groups, naming, series, range } = deletion;
-            let TimeRange { from_ms, to_ms } = *range;
+            let TimeRange { from, to } = *range;
             let mut span_groups = BTreeMap::new();
             // A group without data since the day before may still have samples in the range.
-            let day_before_ms = from_ms.saturating_sub(DAY_MS);
+            let since_day_before = TimeRange { from: from.saturating_sub(Millis::DAY), to };
             if let Some(matchers) = groups {
                 let selector = GroupSelector::new(&matchers.iter().collect::<Vec<_>>(), naming);
-                let range = (day_before_ms, to_ms);
-                span_groups = self.find_groups(tenant, &selector, range).await?;
+                span_groups = self.find_groups(tenant, &selector, since_day_before).await?;
                 let label_matchers: Vec<_> =
                     matchers.iter().filter(|matcher| matcher.name() != METRIC_NAME).collect();
                 span_groups.retain(|_, group| {
                     Matcher::all_match(label_matchers.iter().copied(), &naming.labels(group))
                 });
-                span_groups
-                    .extend(self.aggregates_to_delete(tenant, matchers, naming, range).await?);
+                span_groups.extend(
+                    self.aggregates_to_delete(tenant, matchers, naming, since_day_before).await?,
+                );
             }
             let services = aggregated_services(span_groups.values().map(Arc::as_ref));
             let mut group_ids: Vec<_> = span_groups.into_keys().collect();
             let matchers: Vec<_> = series.iter().collect();
-            let counters =
-                self.find_otlp_counters(tenant, &matchers, (day_before_ms, to_ms)).await?;
+            let counters = self.find_otlp_counters(tenant, &matchers, since_day_before).await?;
             merge_ids(&mut group_ids, counters.into_iter().map(|(id, _)| id).collect());
-            let series = self.find_series(tenant, &matchers, from_ms, to_ms).await?;
+            let series = self.find_series(tenant, &matchers, from, to).await?;
             let series = series.into_keys().collect();
             Ok(DeleteCommand {
                 id: *id,
@@ -341,11 +339,10 @@ impl View {
         &self,
         tenant: &Tenant,
         kind: SeriesKind,
-        TimeRange { from_ms, to_ms }: TimeRange,
+        TimeRange { from, to }: TimeRange,
     ) -> Option<RangeInclusive<Day>> {
-        let from_ms = from_ms.max(kind.expired_ms(self.cutoffs(tenant)));
-        (from_ms < to_ms)
-            .then(|| Day::containing(from_ms.saturating_add(1))..=Day::containing(to_ms))
+        let from = from.max(kind.expired_to(self.cutoffs(tenant)));
+        (from < to).then(|| Day::containing(from.saturating_add(Millis::ONE))..=Day::containing(to))
     }
 
     /// Passes the id and the encoded definition of each group or series that may match to `take`,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use tributary_disk::{DiskError, ErrorKind};
 use tributary_model::{Delta, GroupId, Layout, LayoutId, Tenant, WindowEnd};
+use tributary_time::Timestamp;
 
 use super::delta_columns::DeltaColumns;
 use super::windows::{WindowRequest, WindowVisitor};
@@ -55,22 +56,21 @@ pub struct Projection {
 
 impl View {
     /// Returns the history of each group, in the order of `groups`: the deltas of windows with
-    /// `from_ms < end <= to_ms`, and the sum up to `from_ms`.
+    /// `range.from < end <= range.to`, and the sum up to `range.from`.
     pub async fn group_histories(
         &self,
         tenant: &Tenant,
         groups: &[GroupId],
-        range: (i64, i64),
+        range: TimeRange,
         projection: &Projection,
     ) -> tributary_disk::Result<Vec<GroupHistory>> {
-        let (from_ms, to_ms) = range;
         let request = WindowRequest {
-            range: TimeRange { from_ms, to_ms },
+            range,
             sums: projection.sums,
             buckets: projection.bounds_ns.is_some(),
-            values_after_ms: i64::MIN,
+            values_after: Timestamp::MIN,
             counters: true,
-            cuts_ms: None,
+            cuts: None,
         };
         let mut builder = HistoryBuilder {
             projection,

@@ -18,9 +18,8 @@ impl View {
     pub async fn dimensions(
         &self,
         tenant: &Tenant,
-        range: (i64, i64),
+        range: TimeRange,
     ) -> tributary_disk::Result<BTreeSet<String>> {
-        let range = TimeRange { from_ms: range.0, to_ms: range.1 };
         let Some(days) = self.retained_days(tenant, SeriesKind::Groups, range) else {
             return Ok(BTreeSet::new());
         };

@@ -10,10 +10,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use tributary_model::Tenant;
+use tributary_time::{Millis, Timestamp};
 
 use crate::definition::EncodedGroups;
 use crate::delete::TimeRange;
-use crate::family::{DAY, DAY_MS, Day};
+use crate::family::{DAY, Day};
 use crate::group_selector::GroupSelector;
 use crate::run::{Run, SeriesKind};
 use crate::shard::model::view::View;
@@ -27,16 +28,16 @@ const MIN_DAYS: i64 = 3;
 const MAX_RANGES: usize = 8;
 
 /// The width of the widest windows.
-const HOUR_MS: i64 = 3_600_000;
+const WIDEST_WINDOW: Millis = Millis::HOUR;
 
 /// The precision with which a query needs to know the times of windows.
 #[derive(Clone, Copy, Debug)]
 pub struct Precision<'a> {
     /// The times that no sum may span, in ascending order. See
-    /// [`WindowRequest::cuts_ms`](crate::WindowRequest::cuts_ms).
-    pub cuts_ms: &'a [i64],
+    /// [`WindowRequest::cuts`](crate::WindowRequest::cuts).
+    pub cuts: &'a [Timestamp],
     /// How long a series has samples after its last window.
-    pub idle_ms: i64,
+    pub idle: Millis,
 }
 
 impl View {
@@ -55,16 +56,16 @@ impl View {
         precision: Precision<'_>,
     ) -> tributary_disk::Result<Vec<(TimeRange, EncodedGroups)>> {
         let mut parts = Vec::new();
-        let mut from_ms = range.from_ms;
+        let mut from = range.from;
         for summed in self.summed_ranges(tenant, range, precision) {
-            parts.push((SeriesKind::Groups, TimeRange { from_ms, to_ms: summed.from_ms }));
+            parts.push((SeriesKind::Groups, TimeRange { from, to: summed.from }));
             parts.push((SeriesKind::Operations, summed));
-            from_ms = summed.to_ms;
+            from = summed.to;
         }
-        parts.push((SeriesKind::Groups, TimeRange { from_ms, ..range }));
+        parts.push((SeriesKind::Groups, TimeRange { from, ..range }));
         let mut found = Vec::new();
         for (kind, part) in parts {
-            let groups = self.find_selected(tenant, kind, selector, (part.from_ms, part.to_ms));
+            let groups = self.find_selected(tenant, kind, selector, part);
             found.push((part, groups.await?));
         }
         Ok(found)
@@ -75,21 +76,21 @@ impl View {
         &self,
         tenant: &Tenant,
         range: TimeRange,
-        Precision { cuts_ms, idle_ms }: Precision<'_>,
+        Precision { cuts, idle }: Precision<'_>,
     ) -> Vec<TimeRange> {
-        let from_ms = range.from_ms.max(self.cutoffs(tenant).hours_ms);
-        let whole_days = DAY.whole_in(TimeRange { from_ms, ..range });
+        let from = range.from.max(self.cutoffs(tenant).hours);
+        let whole_days = DAY.whole_in(TimeRange { from, ..range });
         let Some(whole_days) = whole_days.filter(|days| has_min_days(*days)) else {
             return Vec::new();
         };
         let is_cut = |day: TimeRange| {
-            let next_ms = cuts_ms.get(cuts_ms.partition_point(|cut_ms| *cut_ms <= day.from_ms));
-            next_ms.is_some_and(|cut_ms| *cut_ms < day.to_ms)
+            let next_cut = cuts.get(cuts.partition_point(|cut| *cut <= day.from));
+            next_cut.is_some_and(|cut| *cut < day.to)
         };
-        let near_deletes = self.near_deletes(tenant, idle_ms);
+        let near_deletes = self.near_deletes(tenant, idle);
         let in_head = self.days_in_head(tenant);
         let mut ranges = Vec::<TimeRange>::new();
-        let days = Day::containing(whole_days.from_ms + 1)..=Day::containing(whole_days.to_ms);
+        let days = Day::containing(whole_days.from + Millis::ONE)..=Day::containing(whole_days.to);
         // Only days with data are looked at, since a query may cover thousands of years.
         let parts = self.catalogue.index_parts(tenant, SeriesKind::Groups, &days);
         let mut with_data: BTreeSet<_> = parts.iter().map(Run::day).collect();
@@ -102,28 +103,28 @@ impl View {
                 && near_deletes.iter().all(|near| near.intersection(time).is_empty())
                 && self.has_current_sums(tenant, day);
             match ranges.last_mut() {
-                Some(last) if is_summed && follows_sums => last.to_ms = time.to_ms,
+                Some(last) if is_summed && follows_sums => last.to = time.to,
                 _ if is_summed => ranges.push(time),
                 _ => {}
             }
             follows_sums = is_summed;
         }
         ranges.retain(|range| has_min_days(*range));
-        ranges.sort_by_key(|range| Reverse(range.to_ms - range.from_ms));
+        ranges.sort_by_key(|range| Reverse(range.to - range.from));
         ranges.truncate(MAX_RANGES);
-        ranges.sort_by_key(|range| range.from_ms);
+        ranges.sort_by_key(|range| range.from);
         ranges
     }
 
     /// The times of the windows that give samples across either end of a delete. Which of these
     /// samples are left depends on the label set.
-    fn near_deletes(&self, tenant: &Tenant, idle_ms: i64) -> Vec<TimeRange> {
-        let around = |time_ms: i64| TimeRange {
-            from_ms: time_ms.saturating_sub(idle_ms.max(HOUR_MS)),
-            to_ms: time_ms.saturating_add(HOUR_MS),
+    fn near_deletes(&self, tenant: &Tenant, idle: Millis) -> Vec<TimeRange> {
+        let around = |time: Timestamp| TimeRange {
+            from: time.saturating_sub(idle.max(WIDEST_WINDOW)),
+            to: time.saturating_add(WIDEST_WINDOW),
         };
         let deleted = self.deletes.deleted_group_ranges(tenant).into_iter();
-        deleted.flat_map(|range| [around(range.from_ms), around(range.to_ms)]).collect()
+        deleted.flat_map(|range| [around(range.from), around(range.to)]).collect()
     }
 
     /// The days on which the head may have windows of the tenant.
@@ -131,8 +132,8 @@ impl View {
         let mut days = BTreeSet::new();
         for batch in self.head.for_tenant(tenant) {
             for windows in &batch.layouts {
-                let extent =
-                    Day::containing(windows.first_end.0)..=Day::containing(windows.last_end.0);
+                let extent = Day::containing(windows.first_end.timestamp())
+                    ..=Day::containing(windows.last_end.timestamp());
                 days.extend(batch.ingested.days().filter(|day| extent.contains(day)));
             }
         }
@@ -148,5 +149,5 @@ impl View {
 }
 
 fn has_min_days(range: TimeRange) -> bool {
-    range.to_ms.saturating_sub(range.from_ms) >= MIN_DAYS * DAY_MS
+    range.to.saturating_since(range.from) >= Millis::from_days(MIN_DAYS)
 }

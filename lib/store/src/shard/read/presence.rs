@@ -26,9 +26,9 @@ impl View {
         ids: &[GroupId],
     ) -> tributary_disk::Result<Vec<GroupId>> {
         let cutoffs = self.cutoffs(tenant);
-        let month_ms = cutoffs.month_ms();
+        let first_month = cutoffs.first_month();
         let is_retained = |run: &Run| match run.content {
-            Content::Deltas { .. } => run.start_ms >= month_ms,
+            Content::Deltas { .. } => run.start >= first_month,
             Content::Exemplars => !run.is_expired(cutoffs),
             _ => false,
         };
@@ -43,9 +43,9 @@ impl View {
         tenant: &Tenant,
         first_id: u128,
     ) -> tributary_disk::Result<(Vec<GroupId>, Option<u128>)> {
-        let month_ms = self.cutoffs(tenant).month_ms();
+        let first_month = self.cutoffs(tenant).first_month();
         let is_expired =
-            |run: &&Run| matches!(run.content, Content::Deltas { .. }) && run.start_ms < month_ms;
+            |run: &&Run| matches!(run.content, Content::Deltas { .. }) && run.start < first_month;
         let runs = self.catalogue.group_runs(tenant).flatten().filter(is_expired);
         let slices: Vec<_> = runs.flat_map(Slice::coarsest).collect();
         let page = self.entry_reader().page(&slices, first_id, EXPIRY_PAGE_CHUNKS).await;

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use tokio::task::yield_now;
 use tributary_model::codec::DecodeError;
 use tributary_model::{Point, SeriesId, Tenant, keep_first_values};
+use tributary_time::{Millis, Timestamp};
 
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
@@ -21,26 +22,26 @@ const FLOAT_BYTES: usize = size_of::<(i64, f64)>();
 const CHARGED_AT_ONCE_BYTES: usize = 64 << 10;
 
 impl View {
-    /// Returns the samples of each series, in the order of `series`, with
-    /// `from_ms < time <= to_ms`. Their times ascend.
+    /// Returns the samples of each series, in the order of `series`, with `from < time <= to`.
+    /// Their times ascend.
     pub async fn samples(
         &self,
         tenant: &Tenant,
         series: &[SeriesId],
-        from_ms: i64,
-        to_ms: i64,
+        from: Timestamp,
+        to: Timestamp,
     ) -> tributary_disk::Result<Vec<Vec<Point>>> {
         let mut histories = vec![Vec::new(); series.len()];
         let tombstones: Vec<_> = series
             .iter()
             .map(|id| self.deletes.for_series(tenant, SeriesRef::Series(*id)))
             .collect();
-        let from_ms = from_ms.max(self.cutoffs(tenant).samples_ms);
-        if from_ms >= to_ms {
+        let from = from.max(self.cutoffs(tenant).samples);
+        if from >= to {
             return Ok(histories);
         }
-        let times = from_ms + 1..=to_ms;
-        let slices = self.catalogue.slices(tenant, Content::Samples, TimeRange { from_ms, to_ms });
+        let times = from + Millis::ONE..=to;
+        let slices = self.catalogue.slices(tenant, Content::Samples, TimeRange { from, to });
         let ids: Vec<_> = series.iter().map(|id| id.0).collect();
         let mut points = Vec::new();
         let mut uncharged = 0;
@@ -71,7 +72,7 @@ impl View {
         for (entry, head_batch) in self.head.by_entry(tenant) {
             for ((history, id), tombstones) in histories.iter_mut().zip(series).zip(&tombstones) {
                 let Some(later) = head_batch.samples.get(*id) else { continue };
-                let wanted = later.filter(|(time_ms, _)| times.contains(time_ms));
+                let wanted = later.filter(|(time, _)| times.contains(time));
                 for point in tombstones.visible_points(WriteVersion::Entry(entry), wanted) {
                     let bytes = FLOAT_BYTES + point.1.heap_bytes();
                     history.push(point);
@@ -97,7 +98,7 @@ impl View {
     fn decode_part(
         &self,
         part: Part<'_>,
-        times: &RangeInclusive<i64>,
+        times: &RangeInclusive<Timestamp>,
         points: &mut Vec<Point>,
     ) -> tributary_disk::Result<Result<(), DecodeError>> {
         let mut charged = Ok(());

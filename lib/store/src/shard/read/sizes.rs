@@ -6,7 +6,7 @@ use std::ops::AddAssign;
 
 use tributary_model::Tenant;
 
-use crate::family::{self, DAY, DAY_MS, HOUR, Tier};
+use crate::family::{self, DAY, HOUR, Tier, day_number};
 use crate::run::{Content, Run, RunList, SeriesKind, Stream};
 use crate::shard::model::view::View;
 
@@ -62,8 +62,8 @@ impl View {
         for run in self.catalogue.lists(tenant).flat_map(RunList::iter) {
             let starts: Vec<_> = DAY.starts(run.extent()).collect();
             let share = compression / starts.len() as f64;
-            for start_ms in starts {
-                days.entry(start_ms.div_euclid(DAY_MS)).or_default().add_run(&run, share);
+            for start in starts {
+                days.entry(day_number(start)).or_default().add_run(&run, share);
             }
         }
         days
@@ -130,6 +130,7 @@ impl DayBytes {
 #[cfg(test)]
 mod tests {
     use tributary_model::LayoutId;
+    use tributary_time::Timestamp;
 
     use super::*;
     use crate::run::FINAL_LEVEL;
@@ -138,8 +139,9 @@ mod tests {
     fn only_the_sums_of_a_final_run_outlive_its_windows() {
         let tier = Some(Tier::Raw);
         let content = Content::Deltas { kind: SeriesKind::Groups, layout: LayoutId(1), tier };
-        let mut run = Run { level: FINAL_LEVEL, entries: 10, ..Run::new(1, content, 0, 1) };
-        run.include_times(1, run.period().to_ms);
+        let mut run =
+            Run { level: FINAL_LEVEL, entries: 10, ..Run::new(1, content, Timestamp::EPOCH, 1) };
+        run.include_times(Timestamp::from_ms(1), run.period().to);
         let mut raw_and_hours = |bytes| {
             run.stream_bytes[Stream::Values as usize] = bytes;
             let mut day = DayBytes::default();

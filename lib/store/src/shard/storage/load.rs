@@ -50,7 +50,7 @@ pub(crate) async fn load(
     let mut producers = Producers::default();
     let mut cutoffs = CutoffsByTenant::new();
     let mut layouts = Layouts::new();
-    let mut layouts_used_ms = std::collections::BTreeMap::new();
+    let mut layouts_last_used = std::collections::BTreeMap::new();
     let mut ingested = IngestedSamples::default();
     let rows = snapshot.scan(family::COMMIT, vec![(Vec::new(), vec![0xff])]).await?;
     let reader = EntryReader { snapshot: &*snapshot, dir: &dir };
@@ -61,8 +61,8 @@ pub(crate) async fn load(
             StateRow::Checkpoint(found) => written = found,
             StateRow::Producer(producer, state) => producers.insert(producer, state),
             StateRow::RetentionCutoffs(tenant, found) => drop(cutoffs.insert(tenant, found)),
-            StateRow::Layout(tenant, layout, used_ms) => {
-                layouts_used_ms.insert((tenant.clone(), layout.id()), used_ms);
+            StateRow::Layout(tenant, layout, last_used) => {
+                layouts_last_used.insert((tenant.clone(), layout.id()), last_used);
                 layouts.insert((tenant, layout.id()), Arc::new(layout));
             }
             // Rows are sorted by entry number, which is the order in which the deletes were
@@ -72,15 +72,15 @@ pub(crate) async fn load(
             StateRow::Garbage(rows) => garbage.push(rows),
             StateRow::EvaluatorEpoch(epoch) => producers.evaluator_epoch = Some(epoch),
             StateRow::ExpiredProducers(expired) => producers.expired = expired,
-            StateRow::IngestedSamples(tenant, month_ms, samples) => {
-                ingested.insert_mut((tenant, month_ms), samples);
+            StateRow::IngestedSamples(tenant, month, samples) => {
+                ingested.insert_mut((tenant, month), samples);
             }
         }
     }
     if let Some(memory) = memory {
         cutoffs = (*memory.cutoffs).clone();
         layouts = (*memory.layouts).clone();
-        layouts_used_ms = (*memory.layouts_used_ms).clone();
+        layouts_last_used = (*memory.layouts_last_used).clone();
     }
     let all_deletes = Arc::new(deletes.clone());
     for (tenant, cutoffs) in &cutoffs {
@@ -95,7 +95,7 @@ pub(crate) async fn load(
         index_cache: Arc::new(IndexCache::new(options.index_cache_bytes, metrics)),
         head: Head::default(),
         layouts: Arc::new(layouts),
-        layouts_used_ms: Arc::new(layouts_used_ms),
+        layouts_last_used: Arc::new(layouts_last_used),
         cutoffs: Arc::new(cutoffs),
         deletes: Arc::new(deletes),
         producers: Arc::new(producers),

@@ -16,6 +16,7 @@ use tributary_model::codec::Writer;
 use tributary_model::{GroupId, Limit, Tenant};
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
 use tributary_runtime::{off_runtime_if_large, poll_off_runtime};
+use tributary_time::{Millis, Timestamp};
 
 use crate::command::{ShardCommand, TimestampedCommand};
 use crate::delete::DeleteRequest;
@@ -104,7 +105,7 @@ const ENTRY_COMMANDS: usize = 256;
 const BATCH_DELAY_DIVISOR: u32 = 4;
 /// The delay after its watermark from which a batch counts as part of a backlog. Such a batch does
 /// not wait for other commands.
-const BACKLOG_AGE_MS: i64 = 30_000;
+const BACKLOG_AGE: Millis = Millis::from_secs(30);
 /// The minimum time between two warnings that commands are rejected. Edges propose them again every
 /// few seconds.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -296,11 +297,11 @@ impl Proposer {
         if expired.is_empty() {
             return Ok(true);
         }
-        let until_ms = view.cutoffs(tenant).month_ms();
+        let until = view.cutoffs(tenant).first_month();
         let after = Some(view.entries());
         drop(view);
         let count = expired.len() as u64;
-        let command = ExpireSeries { tenant: tenant.clone(), groups: expired, until_ms, after };
+        let command = ExpireSeries { tenant: tenant.clone(), groups: expired, until, after };
         let is_applied =
             self.propose_one(ShardCommand::from(command).into()).await? == Ack::Applied;
         self.metrics.series_expired.add(if is_applied { count } else { 0 });
@@ -310,12 +311,12 @@ impl Proposer {
 
 /// The time until which a command waits for others to share its entry. `None` if it does not wait.
 fn batching_deadline(proposal: &Proposal, watermark_delay: Duration) -> Option<Instant> {
-    let TimestampedCommand { command, received_ms } = &proposal.command;
+    let TimestampedCommand { command, received } = &proposal.command;
     let ShardCommand::FromEdge(message) = command else { return None };
     let delay = match message {
         ProducerMessage::Watermark { .. } => watermark_delay,
         ProducerMessage::Batch(batch)
-            if received_ms.saturating_sub(batch.watermark_ms) > BACKLOG_AGE_MS =>
+            if received.saturating_since(Timestamp::from_ms(batch.watermark_ms)) > BACKLOG_AGE =>
         {
             return None;
         }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use tributary_disk::Batch;
 use tributary_model::Tenant;
+use tributary_time::Timestamp;
 
 use super::garbage::Garbage;
 use super::head_runs::HeadRuns;
@@ -29,7 +30,7 @@ struct CheckpointBatch {
     runs: Vec<(Tenant, Run)>,
     layouts: Layouts,
     /// When the last of the checkpoint's windows was received.
-    received_ms: Option<i64>,
+    received: Option<Timestamp>,
     /// Number of samples that are dropped because there is another value for the same time.
     conflicts: u64,
 }
@@ -59,7 +60,7 @@ impl Writer {
         self.done.conflicts += output.conflicts;
         self.cutoffs = input.all_cutoffs;
         self.ingested = input.ingested;
-        self.received_ms = output.received_ms.unwrap_or(self.received_ms);
+        self.received = output.received.unwrap_or(self.received);
         let deletes = Arc::make_mut(&mut input.deletes);
         deletes.written(row);
         deletes.remove_cleared(self.cleared);
@@ -85,10 +86,8 @@ impl Writer {
         let mut layouts = BTreeMap::new();
         for head_batch in input.head.for_tenant(tenant) {
             for layout_batch in &head_batch.layouts {
-                layouts.insert(
-                    layout_batch.id,
-                    (layout_batch.layout.clone(), layout_batch.received_ms),
-                );
+                layouts
+                    .insert(layout_batch.id, (layout_batch.layout.clone(), layout_batch.received));
             }
             output.conflicts += head_batch.conflicts;
         }
@@ -111,11 +110,11 @@ impl Writer {
             put_state(&mut output.batch, &StateRow::Run(tenant.clone(), run.clone()));
             output.runs.push((tenant.clone(), run));
         }
-        for (id, (layout, received_ms)) in layouts {
-            let row = StateRow::Layout(tenant.clone(), (*layout).clone(), received_ms);
+        for (id, (layout, received)) in layouts {
+            let row = StateRow::Layout(tenant.clone(), (*layout).clone(), received);
             put_state(&mut output.batch, &row);
             output.layouts.insert((tenant.clone(), id), layout);
-            output.received_ms = output.received_ms.max(Some(received_ms));
+            output.received = output.received.max(Some(received));
         }
         Ok(())
     }
@@ -147,14 +146,14 @@ impl Writer {
                 batch.delete(family::COMMIT, StateRow::Tombstone(tombstone.clone()).key());
             }
         }
-        for ((tenant, month_ms), samples) in &input.ingested {
-            if self.ingested.get(&(tenant.clone(), *month_ms)) != Some(samples) {
-                put_state(batch, &StateRow::IngestedSamples(tenant.clone(), *month_ms, *samples));
+        for ((tenant, month), samples) in &input.ingested {
+            if self.ingested.get(&(tenant.clone(), *month)) != Some(samples) {
+                put_state(batch, &StateRow::IngestedSamples(tenant.clone(), *month, *samples));
             }
         }
-        for (tenant, month_ms) in self.ingested.keys() {
-            if !input.ingested.contains_key(&(tenant.clone(), *month_ms)) {
-                let expired = StateRow::IngestedSamples(tenant.clone(), *month_ms, 0);
+        for (tenant, month) in self.ingested.keys() {
+            if !input.ingested.contains_key(&(tenant.clone(), *month)) {
+                let expired = StateRow::IngestedSamples(tenant.clone(), *month, 0);
                 batch.delete(family::COMMIT, expired.key());
             }
         }

@@ -2,6 +2,7 @@
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Exemplars, GroupId, Layout, Point, SeriesId, Tenant, keep_first_values};
+use tributary_time::Timestamp;
 
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
@@ -150,8 +151,8 @@ impl<'a> Combiner<'a> {
         } else if let Content::Deltas { tier: Some(tier), .. } = self.content {
             self.block.merge(|end| tier.window_end(end));
         }
-        if let Some((first_ms, last_ms)) = self.block.extent() {
-            output.include_times(first_ms, last_ms);
+        if let Some((first_time, last_time)) = self.block.extent() {
+            output.include_times(first_time, last_time);
             let Block { visible, hidden } = &self.block;
             blocks::encode(visible.as_slice(), hidden.as_slice(), layout, output.encoding(), w);
         }
@@ -174,7 +175,7 @@ impl<'a> Combiner<'a> {
                 }
                 composite_bytes += part.composite_bytes();
                 let known = self.points.len();
-                part.decode_into(&(i64::MIN..=i64::MAX), &mut self.points, |_| Ok(()))?;
+                part.decode_into(&(Timestamp::MIN..=Timestamp::MAX), &mut self.points, |_| Ok(()))?;
                 if !tombstones.is_empty() {
                     let later = self.points.split_off(known).into_iter();
                     let version = WriteVersion::Run(slice.run.version);

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use tributary_disk::Batch;
 use tributary_model::codec::Writer;
 use tributary_model::{Delta, Exemplars, GroupId, Layout, Tenant, keep_first_values};
+use tributary_time::Timestamp;
 
 use super::index::put_part;
 use crate::definition::SeriesRef;
@@ -27,16 +28,16 @@ pub(super) struct HeadRuns<'a> {
     pub(super) next_number: &'a mut u64,
     pub(super) batch: &'a mut Batch,
     /// The runs so far, by their content and the start of their period.
-    pub(super) runs: BTreeMap<(Content, i64), RunBuilder>,
+    pub(super) runs: BTreeMap<(Content, Timestamp), RunBuilder>,
 }
 
 impl HeadRuns<'_> {
     pub(super) fn add_index(&mut self) -> Result<(), ShardError> {
         for ((kind, day), entries) in pending_by_day(self.tenant, self.head) {
             let content = Content::Index(kind);
-            let mut run = self.new_run(content, day.start_ms());
+            let mut run = self.new_run(content, day.start());
             put_part(&mut run, index_rows(&entries), self.batch)?;
-            self.runs.insert((content, day.start_ms()), RunBuilder::new(run));
+            self.runs.insert((content, day.start()), RunBuilder::new(run));
         }
         Ok(())
     }
@@ -63,7 +64,7 @@ impl HeadRuns<'_> {
             let kind = SeriesKind::for_group(group);
             let content = Content::Deltas { kind, layout: id, tier: Some(Tier::Raw) };
             self.add_block(content, Stream::Values, group, &block, layout);
-            let empty = Run::new(0, content, 0, 0);
+            let empty = Run::new(0, content, Timestamp::EPOCH, 0);
             for stream in Stream::ALL.into_iter().filter(|stream| empty.needs(*stream, 0)) {
                 let Some(interval) = stream.interval() else { continue };
                 // No sum reaches beyond the period of its run.
@@ -111,7 +112,7 @@ impl HeadRuns<'_> {
         }
         for (group, exemplars) in by_group {
             let by_minute: Vec<_> = exemplars.iter().collect();
-            for (_, minutes) in HOUR.divide(&by_minute, |(minute_ms, _)| *minute_ms) {
+            for (_, minutes) in HOUR.divide(&by_minute, |(minute, _)| *minute) {
                 let mut hour_exemplars = Exemplars::default();
                 for (_, exemplar) in minutes {
                     hour_exemplars.add(**exemplar);
@@ -145,15 +146,17 @@ impl HeadRuns<'_> {
     ) {
         let slices = content.slices(stream);
         let mut lists = [block.visible.as_slice(), block.hidden.as_slice()];
-        let first_end = |list: &&[Window]| list.first().map(|window| window.end.0);
-        while let Some(first_ms) = lists.iter().filter_map(first_end).min() {
-            let start_ms = slices.start(first_ms);
+        let first_end = |list: &&[Window]| list.first().map(|window| window.end.timestamp());
+        while let Some(first_time) = lists.iter().filter_map(first_end).min() {
+            let start = slices.start(first_time);
             let [visible, hidden] = lists.each_mut().map(|list| {
-                let inside = list.partition_point(|window| slices.start(window.end.0) == start_ms);
+                let inside =
+                    list.partition_point(|window| slices.start(window.end.timestamp()) == start);
                 list.split_off(..inside).unwrap_or_default()
             });
-            let last_ms = visible.last().into_iter().chain(hidden.last()).map(|last| last.end.0);
-            let times = first_ms..=last_ms.fold(first_ms, i64::max);
+            let last_ends =
+                visible.last().into_iter().chain(hidden.last()).map(|last| last.end.timestamp());
+            let times = first_time..=last_ends.fold(first_time, Timestamp::max);
             let mut w = Writer::onto(Vec::with_capacity(64 + 8 * visible.len()));
             blocks::encode(visible, hidden, layout, blocks::Encoding::Fast, &mut w);
             self.push(content, stream, group.0, times, &w.into_bytes());
@@ -167,22 +170,22 @@ impl HeadRuns<'_> {
         content: Content,
         stream: Stream,
         id: u128,
-        times: RangeInclusive<i64>,
+        times: RangeInclusive<Timestamp>,
         entry: &[u8],
     ) {
-        let (first_ms, last_ms) = times.into_inner();
-        let key = (content, content.period().start(first_ms));
+        let (first_time, last_time) = times.into_inner();
+        let key = (content, content.period().start(first_time));
         if !self.runs.contains_key(&key) {
             let run = self.new_run(content, key.1);
             self.runs.insert(key, RunBuilder::new(run));
         }
         let builder = self.runs.get_mut(&key).expect("it was just inserted");
-        builder.run.include_times(first_ms, last_ms);
-        builder.push(self.batch, stream, content.slices(stream).start(first_ms), id, entry);
+        builder.run.include_times(first_time, last_time);
+        builder.push(self.batch, stream, content.slices(stream).start(first_time), id, entry);
     }
 
-    fn new_run(&mut self, content: Content, start_ms: i64) -> Run {
+    fn new_run(&mut self, content: Content, start: Timestamp) -> Run {
         *self.next_number += 1;
-        Run::new(*self.next_number - 1, content, start_ms, self.checkpoint)
+        Run::new(*self.next_number - 1, content, start, self.checkpoint)
     }
 }

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use tributary_disk::Batch;
 use tributary_model::Field;
+use tributary_time::Millis;
 
 use super::Writer;
 use super::job::MergeJob;
@@ -48,7 +49,7 @@ pub(super) fn put_part(
     let is_label = |name: &str| matches!(Field::from_name(name), Some(Field::Label(_)));
     run.has_otlp_counters = directory.fields().iter().any(|field| is_label(&field.name));
     run.entries = directory.series_refs().into();
-    run.include_times(run.start_ms + 1, run.period().to_ms);
+    run.include_times(run.start + Millis::ONE, run.period().to);
     for (number, row) in (0..).zip(rows) {
         run.stream_bytes[0] += row.len() as u64;
         batch.put(run.rows().family(), run.rows().index_row(number), row);

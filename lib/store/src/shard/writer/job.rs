@@ -1,6 +1,7 @@
 //! The jobs of compaction.
 
 use tributary_model::Tenant;
+use tributary_time::Millis;
 
 use crate::run::{Content, Run};
 
@@ -49,12 +50,12 @@ impl MergeJob {
     /// Describes the merged run, before it has any rows. `checkpoint` is the id of the last
     /// checkpoint.
     pub(super) fn output(&self, number: u64, checkpoint: u64) -> Run {
-        let start_ms = self.content.period().start(self.inputs[0].start_ms.saturating_add(1));
+        let start = self.content.period().start(self.inputs[0].start.saturating_add(Millis::ONE));
         let mut run =
-            Run { level: self.level, ..Run::new(number, self.content, start_ms, checkpoint) };
+            Run { level: self.level, ..Run::new(number, self.content, start, checkpoint) };
         run.last_checkpoint = self.inputs.iter().map(|run| run.last_checkpoint).fold(0, u64::max);
         for input in &self.inputs {
-            run.include_times(input.first_ms, input.last_ms);
+            run.include_times(input.first_time, input.last_time);
         }
         run
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use tokio::task::yield_now;
 use tributary_disk::Batch;
 use tributary_model::Tenant;
+use tributary_time::Timestamp;
 
 use super::combiner::Combiner;
 use super::job::MergeJob;
@@ -33,7 +34,7 @@ pub(super) struct Merge {
     job: MergeJob,
     output: RunBuilder,
     /// The stream and the start of the slice that is being written. `None` at the end.
-    slice: Option<(Stream, i64)>,
+    slice: Option<(Stream, Timestamp)>,
     /// The id with which the current slice continues.
     next_id: u128,
     /// The number of windows in the values of the output.
@@ -103,10 +104,10 @@ impl Writer {
         let reader = EntryReader { snapshot: &*snapshot, dir: self.database.dir() };
         let mut combiner = Combiner::new(&job.tenant, job.content, &self.layouts, &self.deletes);
         let mut read_bytes = 0;
-        while let Some((stream, start_ms)) = merge.slice
+        while let Some((stream, start)) = merge.slice
             && read_bytes < STEP_BYTES
         {
-            let sources = sources(&job.inputs, Slice { run: &output.run, stream, start_ms });
+            let sources = sources(&job.inputs, Slice { run: &output.run, stream, start });
             let page = reader.page(&sources, merge.next_id, page_chunks(&sources)).await?;
             for entries in page.entries.chunk_by(|entry, next| entry.id == next.id) {
                 let id = entries[0].id;
@@ -119,7 +120,7 @@ impl Writer {
                     if stream == Stream::Values && matches!(job.content, Content::Deltas { .. }) {
                         merge.windows += blocks::count_windows(entry);
                     }
-                    output.push(&mut batch, stream, start_ms, id, entry);
+                    output.push(&mut batch, stream, start, id, entry);
                 }
             }
             let sizes = page.entries.iter().map(|entry| size_of_val(&entry.id) + entry.value.len());
@@ -127,8 +128,7 @@ impl Writer {
             merge.next_id = page.next_id.unwrap_or(0);
             if page.next_id.is_none() {
                 output.end_slices(&mut batch);
-                merge.slice =
-                    next_slice(Slice { run: &output.run, stream, start_ms }, merge.windows);
+                merge.slice = next_slice(Slice { run: &output.run, stream, start }, merge.windows);
             }
             yield_now().await;
         }
@@ -173,14 +173,14 @@ fn sources<'a>(inputs: &'a [Run], output: Slice<'_>) -> Vec<Slice<'a>> {
 
 /// The first of `streams` that a run needs, with the start of its first slice. `None` if the run
 /// needs none of them.
-fn first_slice(run: &Run, streams: &[Stream], windows: u64) -> Option<(Stream, i64)> {
+fn first_slice(run: &Run, streams: &[Stream], windows: u64) -> Option<(Stream, Timestamp)> {
     let stream = *streams.iter().find(|stream| run.needs(**stream, windows))?;
-    Some((stream, run.content.slices(stream).start(run.first_ms)))
+    Some((stream, run.content.slices(stream).start(run.first_time)))
 }
 
-fn next_slice(slice: Slice<'_>, windows: u64) -> Option<(Stream, i64)> {
+fn next_slice(slice: Slice<'_>, windows: u64) -> Option<(Stream, Timestamp)> {
     let Slice { run, stream, .. } = slice;
-    let rest = TimeRange { from_ms: slice.range().to_ms, to_ms: run.last_ms };
-    let next = Slice::within(run, stream, rest).next().map(|next| (stream, next.start_ms));
+    let rest = TimeRange { from: slice.range().to, to: run.last_time };
+    let next = Slice::within(run, stream, rest).next().map(|next| (stream, next.start));
     next.or_else(|| first_slice(run, &Stream::ALL[stream as usize + 1..], windows))
 }

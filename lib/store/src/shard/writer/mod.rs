@@ -31,6 +31,7 @@ use tokio::time::Instant;
 use tracing::warn;
 use tributary_disk::{Batch, Snapshot};
 use tributary_model::Tenant;
+use tributary_time::Timestamp;
 
 use self::garbage::Garbage;
 use self::job::Job;
@@ -60,7 +61,7 @@ pub(crate) struct Writer {
     deletes: Arc<TombstoneSet>,
     ingested: IngestedSamples,
     /// When the last windows that a checkpoint has written were received.
-    received_ms: i64,
+    received: Timestamp,
     /// The fraction that spreads the compaction of shards over time. See
     /// [`ShardOptions::phase`](crate::shard::ShardOptions::phase).
     phase: f64,
@@ -116,6 +117,7 @@ impl Writer {
         let ViewData { catalogue, cutoffs, layouts, ingested, .. } = (*loaded.view).clone();
         let runs = catalogue.all().flat_map(|(_, list)| list.iter()).map(|run| run.number);
         let numbers = runs.chain(loaded.garbage.iter().map(|rows| rows.number));
+        let last_used = loaded.view.layouts_last_used.values().copied().max();
         let mut writer = Writer {
             database,
             written: loaded.written,
@@ -125,7 +127,7 @@ impl Writer {
             layouts,
             deletes: loaded.deletes.clone(),
             ingested,
-            received_ms: loaded.view.layouts_used_ms.values().copied().max().unwrap_or(i64::MIN),
+            received: last_used.unwrap_or(Timestamp::MIN),
             phase,
             unconfirmed: Vec::new(),
             cleared: 0,
@@ -233,8 +235,8 @@ impl Writer {
     fn plan(&mut self) {
         self.postponed.retain(|_, until| Instant::now() < *until);
         self.catalogue.pack();
-        let Writer { catalogue, cutoffs, written, received_ms, phase, .. } = &*self;
-        let schedule = Schedule::new(catalogue, cutoffs, written.id, *received_ms, *phase);
+        let Writer { catalogue, cutoffs, written, received, phase, .. } = &*self;
+        let schedule = Schedule::new(catalogue, cutoffs, written.id, *received, *phase);
         // Dropping a run needs neither its rows nor disk space.
         let is_allowed = |job: &Job| {
             matches!(job, Job::Drop(..)) || !self.postponed.contains_key(&job.first_run())

@@ -10,6 +10,7 @@ use tokio::task::yield_now;
 use tributary_disk::Batch;
 use tributary_model::codec::{self, Reader};
 use tributary_model::{Family, Group, GroupId, LayoutId};
+use tributary_time::Millis;
 
 use super::Writer;
 use super::combiner::Combiner;
@@ -149,13 +150,13 @@ impl Writer {
         batch: &mut Batch,
     ) -> Result<Run, Damaged> {
         let run = self.new_run(job, Content::OperationSums { layout, is_month: false });
-        let slice = Slice { run: &run, stream: Stream::Days, start_ms: run.start_ms };
+        let slice = Slice { run: &run, stream: Stream::Days, start: run.start };
         let mut output = RunBuilder::new(run.clone());
         let mut combiner = Combiner::new(&job.tenant, run.content, &self.layouts, &self.deletes);
         for (&id, label_set_terms) in terms {
             let inputs = label_set_terms.iter().map(|term| (slice, &term[..]));
             let entry = combiner.combine(id, slice.stream, inputs, &mut output.run)?;
-            output.push(batch, slice.stream, slice.start_ms, id, entry);
+            output.push(batch, slice.stream, slice.start, id, entry);
         }
         output.end_slices(batch);
         Ok(output.run)
@@ -163,9 +164,9 @@ impl Writer {
 
     fn new_run(&mut self, job: &SumsJob, content: Content) -> Run {
         let day = job.index[0].period();
-        let mut run = Run::new(self.take_number(), content, day.from_ms, self.written.id);
+        let mut run = Run::new(self.take_number(), content, day.from, self.written.id);
         run.level = FINAL_LEVEL;
-        run.include_times(day.from_ms + 1, day.to_ms);
+        run.include_times(day.from + Millis::ONE, day.to);
         run
     }
 }

@@ -10,10 +10,11 @@
 //! one, so it waits as late data does.
 
 use tributary_model::{Tenant, WindowEnd};
+use tributary_time::{Millis, Timestamp};
 
 use super::job::{Job, MergeJob, SumsJob};
 use crate::delete::TimeRange;
-use crate::family::{CutoffsByTenant, DAY_MS, RetentionCutoffs, Tier, TimePartition};
+use crate::family::{CutoffsByTenant, RetentionCutoffs, Tier, TimePartition};
 use crate::run::{Content, FINAL_LEVEL, Run, RunList, SeriesKind, overlapping};
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::tombstones::TombstoneSet;
@@ -37,10 +38,10 @@ const MAX_HELD_BYTES: u64 = 16 << 20;
 
 /// The minimum delay after the end of a period before it becomes final. By then all but late data
 /// has arrived.
-const MIN_FINAL_DELAY_MS: i64 = 10 * 60_000;
+const MIN_FINAL_DELAY: Millis = Millis::from_mins(10);
 
 /// The time over which shards and replicas spread their final merges.
-const FINAL_SPREAD_MS: f64 = 2.0 * 3_600_000.0;
+const FINAL_SPREAD: Millis = Millis::from_hours(2);
 
 /// The number of checkpoints without new data for a period after which its runs are made final, if
 /// more data may still be added to it.
@@ -61,30 +62,30 @@ pub(super) struct Schedule<'a> {
     /// The id of the last checkpoint.
     checkpoint: u64,
     /// Periods that end at this time or before can become final.
-    ended_ms: i64,
+    ended: Timestamp,
 }
 
 impl<'a> Schedule<'a> {
-    /// Makes a planner for the current catalogue. `received_ms` is when the shard last received
+    /// Makes a planner for the current catalogue. `received` is when the shard last received
     /// windows. It caps the time of the newest data, since an edge with a wrong clock may have sent
     /// windows for much later times.
     pub(super) fn new(
         catalogue: &'a Catalogue,
         cutoffs: &'a CutoffsByTenant,
         checkpoint: u64,
-        received_ms: i64,
+        received: Timestamp,
         phase: f64,
     ) -> Self {
         let with_data = catalogue.all().filter(|(_, list)| !list.content().is_index());
         let last_periods = with_data.filter_map(|(_, list)| periods(list.recent()).next_back());
-        let last_ms = |run: &Run| match run.content {
+        let last_time = |run: &Run| match run.content {
             // Samples from the future are never stored.
-            Content::Samples => run.last_ms,
-            _ => run.last_ms.min(received_ms),
+            Content::Samples => run.last_time,
+            _ => run.last_time.min(received),
         };
-        let newest_ms = last_periods.flatten().map(last_ms).max().unwrap_or(i64::MIN);
-        let delay_ms = MIN_FINAL_DELAY_MS + (phase * FINAL_SPREAD_MS) as i64;
-        Schedule { catalogue, cutoffs, checkpoint, ended_ms: newest_ms.saturating_sub(delay_ms) }
+        let newest = last_periods.flatten().map(last_time).max().unwrap_or(Timestamp::MIN);
+        let delay = MIN_FINAL_DELAY + Millis::from_ms((phase * FINAL_SPREAD.as_ms() as f64) as i64);
+        Schedule { catalogue, cutoffs, checkpoint, ended: newest.saturating_sub(delay) }
     }
 
     /// Plans the jobs of the most urgent kind that has any, not counting purges. No two of them
@@ -161,8 +162,9 @@ impl<'a> Schedule<'a> {
         days.filter_map(move |runs| {
             let Content::Deltas { kind, layout, .. } = runs[0].content else { return None };
             // Expired hours stay until their whole month has expired, as counters need their sum.
-            let is_retained = runs[0].start_ms >= cutoffs.month_ms();
-            let tier = is_retained.then(|| cutoffs.storage_tier(WindowEnd(runs[0].period().to_ms)));
+            let is_retained = runs[0].start >= cutoffs.first_month();
+            let tier =
+                is_retained.then(|| cutoffs.storage_tier(WindowEnd::at(runs[0].period().to)));
             Some(merge(tenant, runs, Content::Deltas { kind, layout, tier }, 0))
         })
     }
@@ -170,20 +172,18 @@ impl<'a> Schedule<'a> {
     /// Merges the runs of a period that has ended.
     fn finish(self, tenant: &Tenant, runs: &[Run]) -> Option<Job> {
         let last = runs.last()?;
-        let ended_ms = match last.content {
-            Content::Deltas { tier: Some(Tier::Hours), .. } => {
-                self.tenant_cutoffs(tenant).minutes_ms
-            }
-            content if content.is_downsampled() => i64::MAX,
-            _ => self.ended_ms,
+        let ended = match last.content {
+            Content::Deltas { tier: Some(Tier::Hours), .. } => self.tenant_cutoffs(tenant).minutes,
+            content if content.is_downsampled() => Timestamp::MAX,
+            _ => self.ended,
         };
         let is_archived = |run: &Run| run.rows().is_archived;
-        let end_ms = last.period().to_ms;
-        let next_period = TimeRange { from_ms: end_ms, to_ms: end_ms.saturating_add(1) };
+        let end = last.period().to;
+        let next_period = TimeRange { from: end, to: end.saturating_add(Millis::ONE) };
         let is_followed = || !self.catalogue.runs_in(tenant, last.content, next_period).is_empty();
         let may_grow = !is_archived(last) && (is_archived(&runs[0]) || !is_followed());
         let is_quiet = self.checkpoint >= last.last_checkpoint + QUIET_CHECKPOINTS;
-        if end_ms > ended_ms || (may_grow && !is_quiet) {
+        if end > ended || (may_grow && !is_quiet) {
             return None;
         }
         let mut later_bytes: u64 = runs.iter().map(Run::bytes).sum();
@@ -205,9 +205,9 @@ impl<'a> Schedule<'a> {
                 let is_stale = !sums.is_sum_of(runs, cutoffs);
                 return is_stale.then(|| Job::Drop(tenant.clone(), vec![sums.clone()]));
             }
-            let start_ms = runs[0].day().start_ms();
-            let is_due = start_ms + DAY_MS <= self.ended_ms
-                && start_ms >= content.cutoff_ms(cutoffs)
+            let start = runs[0].day().start();
+            let is_due = start + Millis::DAY <= self.ended
+                && start >= content.cutoff(cutoffs)
                 && (2..=MAX_INPUTS).contains(&runs.len())
                 && runs.iter().all(|run| run.rows().is_archived);
             if !is_due {
@@ -233,8 +233,8 @@ impl<'a> Schedule<'a> {
                 known.iter().all(|month_index| day.last_checkpoint > month_index.last_checkpoint)
             };
             let inputs = days.iter().filter(is_new).chain(known);
-            let is_due = month.to_ms <= self.ended_ms
-                && month.from_ms >= self.tenant_cutoffs(tenant).hours_ms
+            let is_due = month.to <= self.ended
+                && month.from >= self.tenant_cutoffs(tenant).hours
                 && days.iter().filter(is_new).count() >= MIN_PARTS_FOR_MONTH
                 && inputs.clone().map(held_bytes).sum::<u64>() <= 2 * MAX_HELD_BYTES;
             if !is_due {
@@ -280,20 +280,19 @@ impl<'a> Schedule<'a> {
         let lists = lists.filter(|runs| runs[0].content.is_for_operation_sums());
         let sums: Vec<_> = lists.flat_map(|runs| overlapping(runs, month)).collect();
         let parts = || sums.iter().filter(|run| run.content.is_index());
-        let retained =
-            TimeRange { from_ms: self.tenant_cutoffs(tenant).hours_ms, ..TimeRange::ALL };
+        let retained = TimeRange { from: self.tenant_cutoffs(tenant).hours, ..TimeRange::ALL };
         let last_change = |range: TimeRange| {
             self.catalogue.last_change(tenant, range.intersection(retained), deletes)
         };
         if let Some(stale) = parts().find(|part| part.version < last_change(part.period())) {
             // A run of the month has the sums of all its days.
             let is_merged = sums.iter().any(|run| run.period() == month);
-            let dropped = sums.iter().filter(|run| is_merged || run.start_ms == stale.start_ms);
+            let dropped = sums.iter().filter(|run| is_merged || run.start == stale.start);
             return vec![Job::Drop(tenant.clone(), dropped.copied().cloned().collect())];
         }
         let is_missing = |day: &&[Run]| {
-            day[0].start_ms >= retained.from_ms
-                && !parts().any(|part| part.period().contains(day[0].period().to_ms))
+            day[0].start >= retained.from
+                && !parts().any(|part| part.period().contains(day[0].period().to))
         };
         let missing: Vec<_> = periods(index).filter(is_missing).collect();
         if !missing.is_empty() {
@@ -301,7 +300,7 @@ impl<'a> Schedule<'a> {
         }
         // Late data would make all days of a merged month again.
         let is_quiet = || last_change(month).saturating_add(QUIET_CHECKPOINTS) <= self.checkpoint;
-        if month.to_ms > self.ended_ms || !is_quiet() {
+        if month.to > self.ended || !is_quiet() {
             return Vec::new();
         }
         // The sums come before their index, which may be too large to be merged.
@@ -327,7 +326,7 @@ impl<'a> Schedule<'a> {
     fn sum_day(self, tenant: &Tenant, index: &[Run]) -> Option<Job> {
         let day = index[0].period();
         let inputs: Vec<_> = self.catalogue.label_set_runs(tenant, day).cloned().collect();
-        let is_due = day.to_ms <= self.ended_ms
+        let is_due = day.to <= self.ended
             && inputs.iter().all(|run| run.rows().is_archived)
             && index.iter().map(held_bytes).sum::<u64>() <= 2 * MAX_HELD_BYTES;
         let job = SumsJob { tenant: tenant.clone(), index: index.to_vec(), inputs };
@@ -368,19 +367,19 @@ fn held_bytes(run: &Run) -> u64 {
 /// Divides the runs of one content into those that may be merged with each other.
 fn mergeable(runs: &[Run]) -> impl Iterator<Item = &[Run]> {
     let is_full = |run: &Run| held_bytes(run) >= MAX_HELD_BYTES;
-    runs.chunk_by(move |run, next| run.start_ms == next.start_ms && !is_full(run) && !is_full(next))
+    runs.chunk_by(move |run, next| run.start == next.start && !is_full(run) && !is_full(next))
 }
 
 /// Divides the runs of one content by month.
 fn months(runs: &[Run]) -> impl Iterator<Item = (TimeRange, &[Run])> {
-    TimePartition::Month.divide(runs, |run| run.start_ms.saturating_add(1)).map(
-        |(from_ms, runs)| (TimeRange { from_ms, to_ms: TimePartition::Month.end(from_ms) }, runs),
-    )
+    TimePartition::Month
+        .divide(runs, |run| run.start.saturating_add(Millis::ONE))
+        .map(|(from, runs)| (TimeRange { from, to: TimePartition::Month.end(from) }, runs))
 }
 
 /// Divides the runs of one content by period.
 fn periods(runs: &[Run]) -> impl DoubleEndedIterator<Item = &[Run]> {
-    runs.chunk_by(|run, next| run.start_ms == next.start_ms)
+    runs.chunk_by(|run, next| run.start == next.start)
 }
 
 #[cfg(test)]

@@ -2,35 +2,34 @@
 
 use tributary_model::{Naming, Tenant};
 use tributary_store::GroupSelector;
+use tributary_time::Timestamp;
 
 use crate::flipped_bits::fixture::{GroupResult, Running, SentData};
-use crate::support::everything;
+use crate::support::{everything, since};
 
 /// Returns whether the shard can be read, or an error if a result is wrong.
 pub(crate) async fn check(
     running: &Running,
     sent: &SentData,
-    from_ms: i64,
+    from: Timestamp,
 ) -> Result<bool, String> {
     let tenant = Tenant::default();
     let Some(view) = running.handle.views().pop() else { return Ok(false) };
-    let groups =
-        view.group_histories(&tenant, &sent.ids(), (from_ms, i64::MAX), &everything()).await;
-    let series = view.samples(&tenant, &sent.series(), from_ms, i64::MAX).await;
-    let exemplars = view.exemplars(&tenant, &sent.ids(), from_ms, i64::MAX).await;
+    let groups = view.group_histories(&tenant, &sent.ids(), since(from), &everything()).await;
+    let series = view.samples(&tenant, &sent.series(), from, Timestamp::MAX).await;
+    let exemplars = view.exemplars(&tenant, &sent.ids(), from, Timestamp::MAX).await;
     let found = view
-        .find_groups(&tenant, &GroupSelector::new(&[], &Naming::default()), (0, i64::MAX))
+        .find_groups(&tenant, &GroupSelector::new(&[], &Naming::default()), since(Timestamp::EPOCH))
         .await;
     let (Ok(groups), Ok(series), Ok(exemplars), Ok(found)) = (groups, series, exemplars, found)
     else {
         return Ok(false);
     };
-    for (number, (history, expected)) in groups.into_iter().zip(sent.expected(from_ms)).enumerate()
-    {
+    for (number, (history, expected)) in groups.into_iter().zip(sent.expected(from)).enumerate() {
         let mut found: GroupResult = Default::default();
         for layout_history in history.layouts.into_values() {
             found.0 = (layout_history.opening.count, layout_history.opening.sum);
-            found.1 = layout_history.windows.deltas().map(|(end, delta)| (end.0, delta)).collect();
+            found.1 = layout_history.windows.deltas().collect();
         }
         if found != expected {
             let describe =
@@ -43,7 +42,7 @@ pub(crate) async fn check(
         }
     }
     for (number, (points, expected)) in
-        series.into_iter().zip(sent.expected_points(from_ms)).enumerate()
+        series.into_iter().zip(sent.expected_points(from)).enumerate()
     {
         if points.iter().cloned().collect::<std::collections::BTreeMap<_, _>>() != expected {
             return Err(format!("series {number} has {} points", points.len()));
@@ -51,7 +50,7 @@ pub(crate) async fn check(
     }
     for (id, found) in sent.ids().iter().zip(exemplars) {
         let mut expected = sent.exemplars[id].clone();
-        expected.retain(|minute_ms| minute_ms > from_ms);
+        expected.retain(|minute| minute > from);
         if found != expected {
             return Err(format!("group {id} has {} exemplars", found.len()));
         }

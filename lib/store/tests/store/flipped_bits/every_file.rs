@@ -10,10 +10,11 @@ use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 use tributary_proto::{ProducerMessage, Seq};
+use tributary_time::Timestamp;
 
 use crate::flipped_bits::check::check;
 use crate::flipped_bits::copy;
-use crate::flipped_bits::fixture::{PARTITION_MS, Running, SentData, tables};
+use crate::flipped_bits::fixture::{PARTITION, Running, SentData, tables};
 use crate::support::producer;
 
 const GROUPS: u16 = 40;
@@ -52,7 +53,8 @@ async fn a_flipped_bit_in_any_file_makes_no_answer_wrong() {
                     seen.not_opened += 1;
                 }
                 Ok(running) => {
-                    let answers = check(&running, &sent, PARTITION_MS + 90_000).await;
+                    let answers =
+                        check(&running, &sent, Timestamp::from_secs(90) + PARTITION).await;
                     let answers = answers.unwrap_or_else(|error| panic!("{what}: {error}"));
                     if answers {
                         seen.as_it_was += 1;

@@ -13,11 +13,12 @@ use tributary_model::{
 };
 use tributary_proto::{Ack, ProducerMessage, ShardId};
 use tributary_store::Options;
+use tributary_time::{Millis, Timestamp};
 
 use crate::support::{RunningStore, batch_of, producer};
 
 const SHARD: ShardId = ShardId(0);
-pub(crate) const PARTITION_MS: i64 = 8 * 3600 * 1000;
+pub(crate) const PARTITION: Millis = Millis::from_hours(8);
 const PARTITIONS: i64 = 3;
 /// The number of commits in each partition. The last one leaves some runs outside the archive.
 const COMMITS: i64 = 12;
@@ -94,12 +95,12 @@ impl SentData {
     pub(crate) async fn more(&mut self, running: &Running, partition: i64, minute: i64) {
         let content = content(self.groups, partition, minute);
         self.seq += 1;
-        let start_ms = partition * PARTITION_MS + minute * 60_000;
-        let exemplars = exemplars(self.groups, start_ms);
+        let start = minute_start(partition, minute);
+        let exemplars = exemplars(self.groups, start);
         let by_group = [(Tenant::default(), exemplars.clone())].into();
         let payload = encode_exemplars(&by_group).into();
         running.propose(ProducerMessage::Exemplars { producer: producer(1), payload }).await;
-        running.propose(batch_of(SHARD, self.seq, start_ms, &content)).await;
+        running.propose(batch_of(SHARD, self.seq, start, &content)).await;
         self.content.merge(content);
         for (id, group_exemplars) in exemplars {
             self.exemplars.entry(id).or_default().merge(&group_exemplars);
@@ -127,6 +128,10 @@ fn series(number: u16) -> Labels {
     Labels::from_pairs([("__name__", "up".to_owned()), ("instance", format!("i{number}"))])
 }
 
+fn minute_start(partition: i64, minute: i64) -> Timestamp {
+    Timestamp::EPOCH + partition * PARTITION + Millis::from_mins(minute)
+}
+
 fn content(groups: u16, partition: i64, minute: i64) -> DeltaSet {
     let tenant = Tenant::default();
     let layout = Layout::default();
@@ -140,44 +145,44 @@ fn content(groups: u16, partition: i64, minute: i64) -> DeltaSet {
             for span in 0..(window + i64::from(number)) % 5 + 1 {
                 delta.observe(&layout, (span as u64 * 7919 + u64::from(number) * 104_729) << 8);
             }
-            let end_ms = partition * PARTITION_MS + minute * 60_000 + (window + 1) * 10_000;
-            windows.insert(WindowEnd(end_ms), delta);
+            let end = minute_start(partition, minute) + (window + 1) * Millis::from_secs(10);
+            windows.insert(WindowEnd::at(end), delta);
         }
         let id = group.id(&tenant);
         let layout_content = tenant_content.layout(layout.id(), &layout);
         layout_content.groups.insert(id, GroupContent { group, windows });
-        let time_ms = partition * PARTITION_MS + minute * 60_000 + 1;
-        tenant_content.sample(&tenant, series(number), time_ms, f64::from(number) + minute as f64);
+        let time = minute_start(partition, minute) + Millis::ONE;
+        tenant_content.sample(&tenant, series(number), time, f64::from(number) + minute as f64);
     }
     content
 }
 
-fn exemplars(groups: u16, end_ms: i64) -> BTreeMap<GroupId, Exemplars> {
+fn exemplars(groups: u16, end: Timestamp) -> BTreeMap<GroupId, Exemplars> {
     let group_exemplars = |number: u16| {
-        let ids = SpanIds { trace: [number as u8 + 1; 16], span: end_ms.to_be_bytes() };
+        let ids = SpanIds { trace: [number as u8 + 1; 16], span: end.as_ms().to_be_bytes() };
         let mut exemplars = Exemplars::default();
-        exemplars.add(Exemplar { duration_ns: u64::from(number) + 1, end_ms, ids });
+        exemplars.add(Exemplar { duration_ns: u64::from(number) + 1, end, ids });
         (group(number).id(&Tenant::default()), exemplars)
     };
     (0..groups).map(group_exemplars).collect()
 }
 
 /// A group's count and sum up to some time, and its windows after that time.
-pub(crate) type GroupResult = ((u128, u128), Vec<(i64, Delta)>);
+pub(crate) type GroupResult = ((u128, u128), Vec<(WindowEnd, Delta)>);
 
 impl SentData {
-    pub(crate) fn expected(&self, from_ms: i64) -> Vec<GroupResult> {
+    pub(crate) fn expected(&self, from: Timestamp) -> Vec<GroupResult> {
         let layout_content =
             &self.content.tenants[&Tenant::default()].layouts[&Layout::default().id()];
         let expected_for_group = |id| {
             let mut opening = (0u128, 0u128);
             let mut windows = Vec::new();
             for (end, delta) in &layout_content.groups[&id].windows {
-                if end.0 <= from_ms {
+                if end.timestamp() <= from {
                     opening.0 += u128::from(delta.count);
                     opening.1 += delta.sum;
                 } else {
-                    windows.push((end.0, delta.clone()));
+                    windows.push((*end, delta.clone()));
                 }
             }
             (opening, windows)
@@ -185,11 +190,11 @@ impl SentData {
         self.ids().into_iter().map(expected_for_group).collect()
     }
 
-    pub(crate) fn expected_points(&self, from_ms: i64) -> Vec<BTreeMap<i64, SampleValue>> {
+    pub(crate) fn expected_points(&self, from: Timestamp) -> Vec<BTreeMap<Timestamp, SampleValue>> {
         let samples = &self.content.tenants[&Tenant::default()].samples;
         self.series()
             .into_iter()
-            .map(|id| samples[&id].points.clone().split_off(&(from_ms + 1)))
+            .map(|id| samples[&id].points.clone().split_off(&(from + Millis::ONE)))
             .collect()
     }
 }

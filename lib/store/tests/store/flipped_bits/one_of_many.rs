@@ -8,6 +8,7 @@ use tributary_disk::real::RealDisk;
 use tributary_model::{DeltaSet, Labels, SeriesId, Tenant};
 use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_store::Options;
+use tributary_time::Timestamp;
 
 use crate::flipped_bits::copy;
 use crate::support::{RunningStore, batch_of};
@@ -36,8 +37,8 @@ impl Node {
     async fn propose(&self, shard: ShardId, seq: u64) -> Result<Ack, ProposeError> {
         let tenant = Tenant::default();
         let mut content = DeltaSet::default();
-        content.tenant(&tenant).sample(&tenant, series(shard), time_ms(seq), seq as f64);
-        self.store.propose(shard, batch_of(shard, seq, time_ms(seq), &content)).await
+        content.tenant(&tenant).sample(&tenant, series(shard), time(seq), seq as f64);
+        self.store.propose(shard, batch_of(shard, seq, time(seq), &content)).await
     }
 
     /// Returns the number of samples in each shard that has not failed.
@@ -47,15 +48,18 @@ impl Node {
             let tenant = Tenant::default();
             let shard = view.shard();
             let id = SeriesId::from_labels(&tenant, &series(shard));
-            let found = view.samples(&tenant, &[id], 0, i64::MAX).await.expect("reads");
+            let found = view
+                .samples(&tenant, &[id], Timestamp::EPOCH, Timestamp::MAX)
+                .await
+                .expect("reads");
             counts.push((shard, found[0].len()));
         }
         counts
     }
 }
 
-fn time_ms(seq: u64) -> i64 {
-    seq as i64 * 10_000
+fn time(seq: u64) -> Timestamp {
+    Timestamp::from_secs(seq as i64 * 10)
 }
 
 /// Returns the labels of a series that belongs to `shard`.

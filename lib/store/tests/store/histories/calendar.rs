@@ -1,18 +1,14 @@
 //! Days and months of the civil calendar, in milliseconds since 1970.
 
 use time::{Date, Duration, Month, OffsetDateTime};
-
-pub(crate) const SECOND_MS: i64 = 1000;
-pub(crate) const MINUTE_MS: i64 = 60 * SECOND_MS;
-pub(crate) const HOUR_MS: i64 = 60 * MINUTE_MS;
-pub(crate) const DAY_MS: i64 = 24 * HOUR_MS;
+use tributary_time::Timestamp;
 
 /// Returns the first millisecond of a month. Months above 12 belong to later years.
 pub(crate) fn month_start(year: i64, month: i64) -> i64 {
     let year = (year + (month - 1).div_euclid(12)) as i32;
     let month = Month::January.nth_next((month - 1).rem_euclid(12) as u8);
     let first = Date::from_calendar_date(year, month, 1).expect("histories have ordinary years");
-    first.midnight().assume_utc().unix_timestamp() * SECOND_MS
+    Timestamp::from_secs(first.midnight().assume_utc().unix_timestamp()).as_ms()
 }
 
 /// Returns the year and the month that contain a time.

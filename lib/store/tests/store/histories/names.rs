@@ -2,6 +2,7 @@
 
 use tributary_model::{Family, Group, GroupId, Labels, Layout, LayoutId, Limit, SeriesId, Tenant};
 use tributary_proto::{BootId, EdgeId, ProducerId};
+use tributary_time::Millis;
 
 pub(crate) const SHARDS: usize = 2;
 /// The tenants. One name is a prefix of another, and the last tenant never gets data.
@@ -42,11 +43,11 @@ impl Names {
     fn with(more_labels: &[(String, String)]) -> Self {
         let tenants: Vec<_> =
             TENANTS.into_iter().map(|name| Tenant::new(name).expect("valid")).collect();
-        let explicit = |window_ms, bounds| Layout::new(window_ms, bounds).expect("ascends");
+        let explicit = |width, bounds| Layout::new(width, bounds).expect("ascends");
         let layouts = vec![
             Layout::default(),
-            explicit(60_000, vec![1_000, 1_000_000]),
-            explicit(30_000, vec![]),
+            explicit(Millis::MINUTE, vec![1_000, 1_000_000]),
+            explicit(Millis::from_secs(30), vec![]),
         ];
         let residents = |shard| {
             tenants.iter().map(|tenant| Residents::new(tenant, shard, more_labels)).collect()

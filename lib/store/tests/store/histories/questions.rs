@@ -8,10 +8,12 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use tributary_model::{Group, GroupId, LayoutId, Naming, Tenant};
 use tributary_store::{
-    CounterSum, DeltaColumns, GroupHistory, GroupSelector, MatchOp, Matcher, Projection, View,
+    CounterSum, DeltaColumns, GroupHistory, GroupSelector, MatchOp, Matcher, Projection, TimeRange,
+    View,
 };
+use tributary_time::{Millis, Timestamp};
 
-use crate::histories::calendar::{DAY_MS, HOUR_MS, month_of, month_start, text};
+use crate::histories::calendar::{month_of, month_start, text};
 use crate::histories::names::{BOUNDS_NS, Names};
 use crate::histories::oracle::plain::{GroupResult, MinuteKey, Opening, Plain, Slowest};
 use crate::histories::oracle::state::{Completeness, State};
@@ -103,7 +105,7 @@ impl Question {
                 let known = names.groups(shard, *tenant);
                 let ids: Vec<_> = groups.iter().map(|group| known[*group].0).collect();
                 let tenant = &names.tenants[*tenant];
-                let range = (*from, *to);
+                let range = wire::range(*from, *to);
                 let buckets =
                     Projection { bounds_ns: Some(BOUNDS_NS.into()), ..Projection::default() };
                 let asked = view
@@ -130,9 +132,10 @@ impl Question {
             Question::Series { tenant, series, from, to } => {
                 let known = names.series(shard, *tenant);
                 let ids: Vec<_> = series.iter().map(|series| known[*series].0).collect();
-                let asked = view.samples(&names.tenants[*tenant], &ids, *from, *to).await;
+                let TimeRange { from, to } = wire::range(*from, *to);
+                let asked = view.samples(&names.tenants[*tenant], &ids, from, to).await;
                 let asked = asked.map_err(unreadable)?;
-                let found = view.find_series(&names.tenants[*tenant], &[], *from, *to).await;
+                let found = view.find_series(&names.tenants[*tenant], &[], from, to).await;
                 let found = found.map_err(unreadable)?;
                 let mut result = ids.iter().zip(&asked);
                 if !result.all(|(id, points)| points.is_empty() || found.contains_key(id)) {
@@ -141,7 +144,7 @@ impl Question {
                 let bits = asked.into_iter().map(|points| {
                     points
                         .into_iter()
-                        .map(|(time, value)| (time, super::wire::value_to_bits(&value)))
+                        .map(|(time, value)| (time.as_ms(), super::wire::value_to_bits(&value)))
                         .collect()
                 });
                 Answer::Series(bits.collect())
@@ -149,7 +152,8 @@ impl Question {
             Question::Exemplars { tenant, groups, from, to } => {
                 let known = names.groups(shard, *tenant);
                 let ids: Vec<_> = groups.iter().map(|group| known[*group].0).collect();
-                let asked = view.exemplars(&names.tenants[*tenant], &ids, *from, *to).await;
+                let TimeRange { from, to } = wire::range(*from, *to);
+                let asked = view.exemplars(&names.tenants[*tenant], &ids, from, to).await;
                 let asked = asked.map_err(unreadable)?;
                 let result = asked.iter().map(wire::slowest);
                 Answer::Exemplars(result.collect())
@@ -157,7 +161,8 @@ impl Question {
             Question::Find { tenant, matchers, from, to } => {
                 let matchers: Vec<_> = matchers.iter().map(matcher).collect();
                 let known = names.groups(shard, *tenant);
-                let found = find(view, known, &names.tenants[*tenant], &matchers, *from, *to).await;
+                let range = wire::range(*from, *to);
+                let found = find(view, known, &names.tenants[*tenant], &matchers, range).await;
                 found.map_err(unreadable)?.map_or_else(Answer::Wrong, Answer::Found)
             }
             Question::Completeness => Answer::Completeness(completeness(view)),
@@ -265,16 +270,15 @@ async fn find(
     known: &[(GroupId, Group)],
     tenant: &Tenant,
     matchers: &[Matcher],
-    from: i64,
-    to: i64,
+    range: TimeRange,
 ) -> tributary_disk::Result<Result<BTreeSet<usize>, String>> {
     let matcher_refs: Vec<_> = matchers.iter().collect();
     let found = view
-        .find_groups(tenant, &GroupSelector::new(&matcher_refs, &Naming::default()), (from, to))
+        .find_groups(tenant, &GroupSelector::new(&matcher_refs, &Naming::default()), range)
         .await?;
     let found: Vec<_> = found.into_iter().filter(|(_, group)| matches(matchers, group)).collect();
     let ids: Vec<_> = found.iter().map(|(id, _)| *id).collect();
-    let histories = view.group_histories(tenant, &ids, (from, to), &Projection::default()).await?;
+    let histories = view.group_histories(tenant, &ids, range, &Projection::default()).await?;
     let mut numbers = BTreeSet::new();
     for (group, history) in found.iter().zip(histories) {
         if history.layouts.values().any(|layout_history| !layout_history.windows.is_empty()) {
@@ -297,7 +301,7 @@ async fn all_exemplars(
     let mut exemplars = BTreeMap::new();
     for (number, tenant) in names.tenants.iter().enumerate() {
         let ids: Vec<_> = names.groups(shard, number).iter().map(|(id, _)| *id).collect();
-        let result = view.exemplars(tenant, &ids, i64::MIN, i64::MAX).await?;
+        let result = view.exemplars(tenant, &ids, Timestamp::MIN, Timestamp::MAX).await?;
         for (group, result) in result.iter().enumerate() {
             let slowest = wire::slowest(result).into_iter();
             exemplars
@@ -338,7 +342,8 @@ fn projected_values(
 
 fn completeness(view: &View) -> Completeness {
     let result = view.completeness();
-    (result.complete_to_ms, result.live.to_vec())
+    let live = result.live.iter().map(|(producer, watermark)| (*producer, watermark.as_ms()));
+    (result.complete_to.map(Timestamp::as_ms), live.collect())
 }
 
 fn group_answer(result: GroupHistory, names: &Names) -> Result<GroupAnswer, String> {
@@ -359,7 +364,7 @@ fn group_answer(result: GroupHistory, names: &Names) -> Result<GroupAnswer, Stri
             by_layout.insert(layout, result);
         }
     }
-    let deleted = result.deleted.into_iter().map(|range| (range.from_ms, range.to_ms));
+    let deleted = result.deleted.into_iter().map(|range| (range.from.as_ms(), range.to.as_ms()));
     Ok((by_layout, deleted.collect()))
 }
 
@@ -397,18 +402,18 @@ fn time(rng: &mut StdRng, plain: &Plain) -> i64 {
     let many = plain.cells.len() + plain.points.len();
     let near = times.clone().nth(rng.gen_range(0..many.max(1))).unwrap_or_default();
     let around = *[-1, 0, 0, 1].choose(rng).expect("some");
-    let turn = |every: i64| near - near.rem_euclid(every);
+    let turn = |every| Timestamp::from_ms(near).floor(every).as_ms();
     let (year, month) = month_of(near);
     around
         + match rng.gen_range(0..12) {
             0 => return i64::MIN,
             1 => return i64::MAX,
-            2 => turn(DAY_MS),
-            3 | 4 => turn(8 * HOUR_MS),
-            5 => turn(8 * HOUR_MS) + 8 * HOUR_MS,
+            2 => turn(Millis::DAY),
+            3 | 4 => turn(Millis::from_hours(8)),
+            5 => turn(Millis::from_hours(8)) + Millis::from_hours(8).as_ms(),
             6 => month_start(year, month),
             7 => month_start(year, month + 1),
-            8 => near + rng.gen_range(-HOUR_MS..HOUR_MS),
+            8 => near + rng.gen_range(-Millis::HOUR.as_ms()..Millis::HOUR.as_ms()),
             _ => near,
         }
 }

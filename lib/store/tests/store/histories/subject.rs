@@ -7,6 +7,7 @@ use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_runtime::testing::ManualClock;
 use tributary_store::export::ExportError;
 use tributary_store::{Options, StoreMetrics, View};
+use tributary_time::Timestamp;
 use tributary_wal::streams;
 
 use crate::histories::history::edges::Proposal;
@@ -72,7 +73,8 @@ impl Subject {
     }
 
     pub(crate) async fn propose(&self, proposal: &Proposal) -> Result<Ack, ProposeError> {
-        let handle = self.handle().with_clock(Arc::new(ManualClock::at_ms(proposal.came_ms)));
+        let clock = ManualClock::at(Timestamp::from_ms(proposal.came_ms));
+        let handle = self.handle().with_clock(Arc::new(clock));
         match handle.propose(ShardId(proposal.shard as u16), proposal.entry.clone()).await {
             // The oracle checks the dropped samples by what the shard holds afterwards.
             Ok(Ack::AppliedInPart) => Ok(Ack::Applied),

@@ -6,6 +6,8 @@ use tributary_model::{
     Delta, DeltaSet, Exemplar, Exemplars, ExemplarsByGroup, GroupContent, NativeHistogram,
     SampleValue, SeriesContent, SpanIds, TenantContent, WindowEnd, encode_exemplars,
 };
+use tributary_store::TimeRange;
+use tributary_time::Timestamp;
 
 use crate::histories::names::Names;
 use crate::histories::oracle::plain::{Cell, Plain, Slowest};
@@ -26,8 +28,12 @@ pub(crate) fn add(content: &mut DeltaSet, names: &Names, shard: usize, plain: &P
         let empty = || SeriesContent { labels: labels.clone(), points: BTreeMap::new() };
         let samples = &mut content.tenant(&names.tenants[*tenant]).samples;
         let points = &mut samples.entry(*id).or_insert_with(empty).points;
-        points.insert(*time_ms, value_from_bits(*bits));
+        points.insert(Timestamp::from_ms(*time_ms), value_from_bits(*bits));
     }
+}
+
+pub(crate) fn range(from_ms: i64, to_ms: i64) -> TimeRange {
+    TimeRange { from: Timestamp::from_ms(from_ms), to: Timestamp::from_ms(to_ms) }
 }
 
 /// Converts bits to a sample value. Some patterns stand for a histogram, whose sum and buckets are
@@ -61,7 +67,8 @@ pub(crate) fn exemplars(names: &Names, shard: usize, plain: &Plain) -> Vec<u8> {
         let (group_id, _) = names.groups(shard, *tenant)[*group];
         let ids = SpanIds { trace: [*id; 16], span: [*id; 8] };
         let tenant_exemplars = by_group.entry(names.tenants[*tenant].clone()).or_default();
-        let exemplar = Exemplar { duration_ns: *duration_ns, end_ms: *end_ms, ids };
+        let exemplar =
+            Exemplar { duration_ns: *duration_ns, end: Timestamp::from_ms(*end_ms), ids };
         tenant_exemplars.entry(group_id).or_default().add(exemplar);
     }
     encode_exemplars(&by_group)
@@ -69,10 +76,10 @@ pub(crate) fn exemplars(names: &Names, shard: usize, plain: &Plain) -> Vec<u8> {
 
 pub(crate) fn slowest(exemplars: &Exemplars) -> BTreeMap<i64, Slowest> {
     let slowest = |exemplar: &Exemplar| {
-        let Exemplar { duration_ns, end_ms, ids } = exemplar;
-        (*duration_ns, *end_ms, ids.span[0])
+        let Exemplar { duration_ns, end, ids } = exemplar;
+        (*duration_ns, end.as_ms(), ids.span[0])
     };
-    exemplars.iter().map(|(minute_ms, exemplar)| (minute_ms, slowest(exemplar))).collect()
+    exemplars.iter().map(|(minute, exemplar)| (minute.as_ms(), slowest(exemplar))).collect()
 }
 
 /// Converts a shard's content to the oracle's representation. Fails if it has data that no history
@@ -111,8 +118,8 @@ fn read_tenant(
         let known = names.series(shard, tenant);
         let number = known.iter().position(|known| *known == (*id, series_content.labels.clone()));
         let series = number.ok_or_else(|| format!("series {id:?} is unheard of"))?;
-        for (time_ms, value) in &series_content.points {
-            plain.points.insert((tenant, series, *time_ms), value_to_bits(value));
+        for (time, value) in &series_content.points {
+            plain.points.insert((tenant, series, time.as_ms()), value_to_bits(value));
         }
     }
     Ok(())

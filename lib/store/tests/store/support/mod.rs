@@ -15,7 +15,8 @@ use tributary_proto::{
 use tributary_raft::{RaftGroups, ReplicatedStore};
 use tributary_runtime::Shutdown;
 use tributary_store::export::{ExportError, Import};
-use tributary_store::{Options, Projection, StoreHandle};
+use tributary_store::{Options, Projection, StoreHandle, TimeRange};
+use tributary_time::{Millis, Timestamp};
 
 pub(crate) struct RunningStore {
     handle: StoreHandle,
@@ -91,11 +92,25 @@ pub(crate) fn producer(boot: u8) -> ProducerId {
     ProducerId { edge: EdgeId([1; 16]), boot: BootId([boot; 8]) }
 }
 
+/// The start of a day, which is counted from 1970.
+pub(crate) const fn midnight(day: i64) -> Timestamp {
+    Timestamp::EPOCH.saturating_add(Millis::from_days(day))
+}
+
+pub(crate) const fn noon(day: i64) -> Timestamp {
+    midnight(day).saturating_add(Millis::from_hours(12))
+}
+
+/// The range of all times after `from`.
+pub(crate) fn since(from: Timestamp) -> TimeRange {
+    TimeRange { from, ..TimeRange::ALL }
+}
+
 /// A batch of the first producer.
 pub(crate) fn batch_of(
     shard: ShardId,
     seq: u64,
-    watermark_ms: i64,
+    watermark: Timestamp,
     content: &DeltaSet,
 ) -> ProducerMessage {
     ProducerMessage::Batch(DeltaBatch {
@@ -103,7 +118,7 @@ pub(crate) fn batch_of(
         shard,
         seq: Seq(seq),
         digest: Digest(content.digest()),
-        watermark_ms,
+        watermark_ms: watermark.as_ms(),
         payload: Bytes::from(content.encode()),
     })
 }

@@ -17,20 +17,20 @@ use tributary_http_client::Request;
 use tributary_model::{Cutover, Labels, METRIC_NAME, MetricNames, MetricViews};
 use tributary_query::Steps;
 use tributary_query::span_series::Views;
+use tributary_time::{Millis, Timestamp};
 
 use self::queries::{Query, Variables};
 use self::verdict::{Criteria, Graph, Verdict, with_classic_buckets};
 use crate::client::{Output, print_json};
 use crate::http_api::{CoreArgs, Server};
-use crate::rules::time_ms;
+use crate::rules::parse_time;
 use crate::table::{printable, time};
 
 const EXIT_DIFFERENT: u8 = 3;
 const PRINT_EVERY: Duration = Duration::from_secs(2);
-const MINUTE_MS: i64 = 60_000;
 /// The time that is added to a step of whole minutes. A Collector's counters rise once a minute, so
 /// at steps of whole minutes, the old server's rates would all be too low or all too high.
-const STEP_SHIFT_MS: i64 = 15_000;
+const STEP_SHIFT: Millis = Millis::from_secs(15);
 const MAX_STEPS: i64 = 120;
 
 #[derive(Args)]
@@ -42,11 +42,11 @@ pub struct CompareArgs {
     files: Vec<PathBuf>,
     /// Start of the graphs that are compared: a duration before now, or a time such as
     /// 2026-01-02T15:04:05Z
-    #[arg(long, value_name = "TIME", default_value = "17m", value_parser = time_ms)]
-    from: i64,
+    #[arg(long, value_name = "TIME", default_value = "17m", value_parser = parse_time)]
+    from: Timestamp,
     /// Their end. The old system should have all data up to it
-    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = time_ms)]
-    to: i64,
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_time)]
+    to: Timestamp,
     /// The value of a dashboard's variable, in place of the one that was saved. It can be repeated
     #[arg(long = "var", value_name = "NAME=VALUE")]
     variables: Vec<String>,
@@ -77,8 +77,10 @@ struct Comparison {
 }
 
 pub(super) async fn run(args: &CompareArgs) -> Result<u8> {
-    let step = MINUTE_MS * ((args.to - args.from) / MAX_STEPS / MINUTE_MS + 1) + STEP_SHIFT_MS;
-    let steps = Steps { start: args.from / step * step, end: args.to / step * step, step };
+    let minutes = (args.to - args.from) / MAX_STEPS / Millis::MINUTE + 1;
+    let step = Millis::MINUTE * minutes + STEP_SHIFT;
+    let align = |time: Timestamp| time - (time - Timestamp::EPOCH) % step;
+    let steps = Steps { start: align(args.from), end: align(args.to), step };
     ensure!(steps.start < steps.end, "--from has to be at least two minutes before --to");
     let given = args.variables.iter().map(|variable| variable.split_once('='));
     let variables =
@@ -159,7 +161,8 @@ impl Comparison {
     /// the outer one why it cannot serve any.
     async fn graph(&self, server: &Server, query: &str) -> Result<Result<Graph, String>> {
         let Steps { start, end, step } = self.steps;
-        let [start, end, step] = [start, end, step].map(|ms| (ms / 1000).to_string());
+        let [start, end, step] =
+            [start.as_secs(), end.as_secs(), step.as_secs()].map(|seconds| seconds.to_string());
         let query = &[("query", query.into()), ("start", start), ("end", end), ("step", step)];
         let request =
             || Request { method: Method::GET, path: "/query_range", query, ..Request::default() };

@@ -33,11 +33,11 @@ impl Variables {
     /// Creates the variables from the values that the user has given, and those of Grafana's
     /// built-in variables.
     pub(super) fn new(given: Vec<(&str, &str)>, steps: Steps) -> Self {
-        let step_s = steps.step / 1000;
-        let range_s = (steps.end - steps.start) / 1000;
+        let step_s = steps.step.as_secs();
+        let range_s = (steps.end - steps.start).as_secs();
         let own = [
             ("__interval", format!("{step_s}s")),
-            ("__interval_ms", steps.step.to_string()),
+            ("__interval_ms", steps.step.as_ms().to_string()),
             ("__rate_interval", format!("{}s", step_s.max(300))),
             ("__range", format!("{range_s}s")),
             ("__range_s", range_s.to_string()),
@@ -136,6 +136,7 @@ fn visit(part: &Value, title: &str, is_promql: bool, take: &mut impl FnMut(&str,
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use tributary_time::{Millis, Timestamp};
 
     use super::*;
 
@@ -147,8 +148,9 @@ mod tests {
             { "name": "all", "includeAll": true, "current": { "value": "$__all" } },
             { "name": "given", "current": { "value": "saved" } },
         ]);
-        let variables =
-            Variables::new(vec![("given", "mine")], Steps { start: 0, end: 900_000, step: 60_000 });
+        let steps =
+            Steps { start: Timestamp::EPOCH, end: Timestamp::from_secs(900), step: Millis::MINUTE };
+        let variables = Variables::new(vec![("given", "mine")], steps);
         let variables = variables.with_saved(&json!({ "templating": { "list": list } }));
         assert_eq!(
             variables.fill("$one ${some} ${all:regex} [[given]] $__rate_interval $__range $1"),

@@ -16,6 +16,7 @@ use tributary_bench::recording::Encoder;
 use tributary_model::codec::Writer;
 use tributary_model::{Delta, DeltaSet, Family, LayoutContent, NESTED, Tenant, WindowEnd};
 use tributary_otlp::{Config, GroupTable, Walker, WindowDeltas};
+use tributary_time::{NanoTimestamp, Timestamp};
 use tributary_traffic::spans::{Batch, Shape, requests};
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
@@ -111,14 +112,15 @@ const STEP_NS: u64 = 5_000_000;
 const START_NS: u64 = 1_798_761_604_000_000_000;
 
 fn measure(arguments: &Arguments, batch: &Batch, attributes: &str) {
-    let now_ns = batch.tally.windows().last().map_or(0, |end| end.0 as u64 * 1_000_000);
+    let last_end_ms = batch.tally.windows().last().map_or(0, |end| end.0);
+    let now = NanoTimestamp::from(Timestamp::from_ms(last_end_ms));
     let spans = (arguments.requests * arguments.spans) as f64;
     let mut path = HotPath::new(!arguments.without_exemplars);
     let mut rounds = Vec::new();
     for round in 0..=arguments.rounds {
         let before = ALLOCATIONS.load(Relaxed);
         let began = Instant::now();
-        let took = path.go(batch, now_ns);
+        let took = path.go(batch, now);
         let whole = began.elapsed();
         let allocated = ALLOCATIONS.load(Relaxed) - before;
         if round == 0 {
@@ -173,7 +175,7 @@ impl HotPath {
         HotPath { config, groups, walker, gathered: WindowDeltas::default() }
     }
 
-    fn go(&mut self, batch: &Batch, now_ns: u64) -> Took {
+    fn go(&mut self, batch: &Batch, now: NanoTimestamp) -> Took {
         let tenant = Tenant::default();
         let mut took = Took::default();
         let mut last = Instant::now();
@@ -186,14 +188,14 @@ impl HotPath {
             let seed = xxh3_64(tenant.as_str().as_bytes());
             let fingerprint = XxHash3_128::oneshot_with_seed(seed, body);
             lap(&mut took.fingerprint);
-            let walked = self.walker.walk(body, &tenant, now_ns);
+            let walked = self.walker.walk(body, &tenant, now);
             let partial = walked.expect("the generator's requests are good").partial;
             lap(&mut took.walk);
             let mut record = Writer::onto(Vec::with_capacity(128 + 8 * partial.cells.len()));
             record.fixed([0; 26]);
             record.str(tenant.as_str());
             record.fixed(fingerprint.to_le_bytes());
-            for number in [1, now_ns, 1, 512, 0, 0] {
+            for number in [1, now.as_ns(), 1, 512, 0, 0] {
                 record.varint_u64(number);
             }
             partial.encode(&mut record);

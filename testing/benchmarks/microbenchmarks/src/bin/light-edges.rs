@@ -26,6 +26,7 @@ use tributary_link::{CongestionControl, Link, ProtocolErrors};
 use tributary_model::{Labels, Signal, Tenant};
 use tributary_receivers::{Consumer, ExportRequest};
 use tributary_runtime::{Clock, Shutdown, SystemClock};
+use tributary_time::NanoTimestamp;
 use tributary_traffic::otlp::{encode_traces, service_spans};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -142,7 +143,7 @@ impl Arguments {
     }
 
     fn spans_of(&self, service: usize) -> ResourceSpans {
-        let end_ns = SystemClock.now_ms() as u64 * 1_000_000;
+        let end_ns = NanoTimestamp::from(SystemClock.now()).as_ns();
         let span = |operation: usize| {
             let id =
                 xxh3_128_with_seed(&(service * self.operations + operation).to_le_bytes(), end_ns);

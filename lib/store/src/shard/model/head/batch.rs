@@ -13,6 +13,7 @@ use tributary_model::{
     Delta, Deltas, Exemplars, ExemplarsByGroup, Family, GroupId, Layout, LayoutId, Limit,
     LimitExceeded, Point, REFERENCE_BYTES, Section, Tenant, WindowEnd, points_bytes, sections,
 };
+use tributary_time::Timestamp;
 
 use super::pending_index::PendingIndex;
 use super::samples::SampleBatch;
@@ -63,7 +64,7 @@ pub(crate) struct LayoutBatch {
     pub(crate) id: LayoutId,
     pub(crate) layout: Arc<Layout>,
     /// When the last batch that was merged into this one was received.
-    pub(crate) received_ms: i64,
+    pub(crate) received: Timestamp,
     /// The end of the earliest window.
     pub(crate) first_end: WindowEnd,
     /// The end of the latest window.
@@ -91,7 +92,7 @@ impl HeadBatch {
     /// reference are empty.
     pub(crate) fn read(
         payload: &[u8],
-        received_ms: i64,
+        received: Timestamp,
         is_home: impl Fn(SeriesRef) -> bool,
         active_series: &ActiveSeriesCache,
         mut wanted: impl for<'p> FnMut(&Tenant, &[u8], &'p [Point]) -> &'p [Point],
@@ -111,11 +112,11 @@ impl HeadBatch {
                 tenants.last_mut().expect("a tenant section precedes all others");
             match section {
                 Section::Tenant(_) => {}
-                Section::Layout(_, layout) if layout.window_ms() < Layout::MIN_WINDOW_MS => {
+                Section::Layout(_, layout) if layout.window_width() < Layout::MIN_WINDOW => {
                     return Err(DecodeError::Bad("layout: its windows are shorter than a second"));
                 }
                 Section::Layout(id, layout) => {
-                    tenant_batch.layouts.push(LayoutBatch::new(id, Arc::new(layout), received_ms));
+                    tenant_batch.layouts.push(LayoutBatch::new(id, Arc::new(layout), received));
                 }
                 Section::Group { id, definition, deltas } => {
                     has_strays |= !is_home(SeriesRef::Group(id));
@@ -267,7 +268,7 @@ fn count_windows(
     let mut days = Vec::with_capacity(1);
     let mut windows = 0;
     deltas.each(None, &mut Delta::default(), |end, _| {
-        let day = Day::containing(end.0);
+        let day = Day::containing(end.timestamp());
         ingested.add(day, samples);
         windows += 1;
         layout_batch.first_end = end.min(layout_batch.first_end);
@@ -377,13 +378,13 @@ impl<'a> BatchCursor<'a> {
 }
 
 impl LayoutBatch {
-    fn new(id: LayoutId, layout: Arc<Layout>, received_ms: i64) -> Self {
+    fn new(id: LayoutId, layout: Arc<Layout>, received: Timestamp) -> Self {
         LayoutBatch {
             id,
             layout,
-            received_ms,
-            first_end: WindowEnd(i64::MAX),
-            last_end: WindowEnd(i64::MIN),
+            received,
+            first_end: WindowEnd::at(Timestamp::MAX),
+            last_end: WindowEnd::at(Timestamp::MIN),
             groups: Vec::new(),
             ends: Vec::new(),
             deltas: Vec::new(),
@@ -398,7 +399,7 @@ impl LayoutBatch {
     }
 
     fn merged(&self, later: &LayoutBatch) -> Self {
-        let mut merged = LayoutBatch::new(self.id, self.layout.clone(), later.received_ms);
+        let mut merged = LayoutBatch::new(self.id, self.layout.clone(), later.received);
         merged.first_end = self.first_end.min(later.first_end);
         merged.last_end = self.last_end.max(later.last_end);
         merged.deltas.reserve_exact(self.deltas.len() + later.deltas.len());

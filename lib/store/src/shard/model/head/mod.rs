@@ -179,6 +179,7 @@ impl Head {
 #[cfg(test)]
 mod tests {
     use tributary_model::{Exemplar, Exemplars, SpanIds};
+    use tributary_time::Timestamp;
 
     use super::*;
 
@@ -186,7 +187,7 @@ mod tests {
     fn batch(until: u64) -> HeadBatch {
         let mut exemplars = Exemplars::default();
         let ids = SpanIds { trace: [1; 16], span: [1; 8] };
-        exemplars.add(Exemplar { duration_ns: 1, end_ms: 1, ids });
+        exemplars.add(Exemplar { duration_ns: 1, end: Timestamp::from_ms(1), ids });
         let by_group = [(GroupId(until.into()), exemplars)].into();
         let mut batch = HeadBatch::from_exemplars([(Tenant::default(), by_group)].into());
         batch.set_until(until);

@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 
 use tributary_model::codec::{Reader, Writer};
 use tributary_model::{Point, SampleValue, SeriesId, keep_first_values};
+use tributary_time::Timestamp;
 
 /// The encoded samples of one tenant's batch, by series.
 #[derive(Clone, Debug, Default)]
@@ -106,7 +107,7 @@ impl SampleBatch {
         if let Some(first @ (_, SampleValue::Float(_))) = after.next() {
             let mut before = HeadPoints::new(earlier);
             while before.next().is_some() {}
-            if first.0 > before.previous.0 {
+            if first.0.as_ms() > before.previous.0 {
                 self.points.extend_from_slice(earlier);
                 self.write_points(before.previous, &[first]);
                 self.push_encoded(id, &later[later.len() - after.rest.left()..]);
@@ -123,8 +124,9 @@ impl SampleBatch {
     /// of the last float.
     fn write_points(&mut self, mut previous: (i64, u64), points: &[Point]) {
         let mut w = Writer::onto(std::mem::take(&mut self.points));
-        for (time_ms, value) in points {
-            w.varint_u64(time_ms.wrapping_sub(std::mem::replace(&mut previous.0, *time_ms)) as u64);
+        for (time, value) in points {
+            let time_ms = time.as_ms();
+            w.varint_u64(time_ms.wrapping_sub(std::mem::replace(&mut previous.0, time_ms)) as u64);
             match value {
                 SampleValue::Float(bits) => {
                     let changed = bits ^ std::mem::replace(&mut previous.1, *bits);
@@ -175,17 +177,15 @@ impl Iterator for HeadPoints<'_> {
         }
         let (time_ms, bits) = &mut self.previous;
         *time_ms = time_ms.wrapping_add(self.rest.varint().expect(OWN) as i64);
+        let time = Timestamp::from_ms(*time_ms);
         match self.rest.u8().expect(OWN) {
             COMPOSITE => {
-                return Some((
-                    *time_ms,
-                    SampleValue::Composite(self.rest.bytes().expect(OWN).into()),
-                ));
+                return Some((time, SampleValue::Composite(self.rest.bytes().expect(OWN).into())));
             }
             shift @ 0..64 => *bits ^= self.rest.varint().expect(OWN) << shift,
             _ => {}
         }
-        Some((*time_ms, SampleValue::Float(*bits)))
+        Some((time, SampleValue::Float(*bits)))
     }
 }
 
@@ -211,7 +211,7 @@ mod tests {
         for (id, points) in samples {
             let points: Vec<_> = points
                 .iter()
-                .map(|(time_ms, bits)| (*time_ms, SampleValue::Float(*bits)))
+                .map(|(time_ms, bits)| (Timestamp::from_ms(*time_ms), SampleValue::Float(*bits)))
                 .collect();
             batch.push(SeriesId(*id), &points);
         }
@@ -229,7 +229,7 @@ mod tests {
                     expected_conflicts += u64::from(kept != bits);
                 }
             }
-            let found = merged.iter().map(|(id, points)| (id.0, points.map(|(time_ms, value)| (time_ms, value.float().to_bits())).collect()));
+            let found = merged.iter().map(|(id, points)| (id.0, points.map(|(time, value)| (time.as_ms(), value.float().to_bits())).collect()));
             prop_assert_eq!((found.collect::<Samples>(), conflicts), (first, expected_conflicts));
         }
     }

@@ -7,15 +7,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tributary_model::{Delta, GroupId, Layout, SeriesId, Tenant, WindowEnd};
+use tributary_time::{Millis, Timestamp};
 
 use crate::delete::{DeleteCommand, TimeRange};
-use crate::family::{DAY_MS, Day};
+use crate::family::Day;
 use crate::run::SeriesKind;
 use crate::shard::model::view::View;
 use crate::shard::read::windows::{WindowRequest, WindowVisitor};
 
 /// The length of the first time slice in which [`ListedDeletes::with_data`] looks for data.
-const FIRST_SLICE_MS: i64 = 600_000;
+const FIRST_SLICE: Millis = Millis::from_mins(10);
 /// The factor by which each further time slice is longer than the one before.
 const SLICE_GROWTH: i64 = 16;
 
@@ -77,18 +78,18 @@ impl<'a> ListedDeletes<'a> {
         &self,
         mut ids: Vec<u128>,
     ) -> tributary_disk::Result<BTreeSet<u128>> {
-        let TimeRange { from_ms: first_ms, mut to_ms } = self.data_range;
-        let mut length_ms = FIRST_SLICE_MS;
+        let TimeRange { from: first_time, mut to } = self.data_range;
+        let mut length = FIRST_SLICE;
         let mut found = BTreeSet::new();
         ids.sort_unstable();
         ids.dedup();
-        while !ids.is_empty() && first_ms < to_ms {
-            let from_ms = to_ms.saturating_sub(length_ms).max(first_ms);
-            let has_data = self.have_data(&ids, from_ms, to_ms).await?;
+        while !ids.is_empty() && first_time < to {
+            let from = to.saturating_sub(length).max(first_time);
+            let has_data = self.have_data(&ids, from, to).await?;
             found.extend(ids.iter().zip(has_data).filter(|(_, has)| *has).map(|(id, _)| *id));
             ids.retain(|id| !found.contains(id));
-            to_ms = from_ms;
-            length_ms = length_ms.saturating_mul(SLICE_GROWTH);
+            to = from;
+            length = length.saturating_mul(SLICE_GROWTH);
         }
         Ok(found)
     }
@@ -96,23 +97,23 @@ impl<'a> ListedDeletes<'a> {
     async fn have_data(
         &self,
         ids: &[u128],
-        from_ms: i64,
-        to_ms: i64,
+        from: Timestamp,
+        to: Timestamp,
     ) -> tributary_disk::Result<Vec<bool>> {
         let tenant = self.tenant;
         if self.is_for_stored_series {
             let ids: Vec<_> = ids.iter().copied().map(SeriesId).collect();
-            let samples = self.view.samples(tenant, &ids, from_ms, to_ms).await?;
+            let samples = self.view.samples(tenant, &ids, from, to).await?;
             return Ok(samples.iter().map(|points| !points.is_empty()).collect());
         }
         let ids: Vec<_> = ids.iter().copied().map(GroupId).collect();
         let windows = WindowRequest {
-            range: TimeRange { from_ms, to_ms },
+            range: TimeRange { from, to },
             sums: false,
             buckets: false,
-            values_after_ms: i64::MIN,
+            values_after: Timestamp::MIN,
             counters: false,
-            cuts_ms: None,
+            cuts: None,
         };
         let mut search =
             WindowSearch { requested: self.requested, is_covered: false, found: Vec::new() };
@@ -121,8 +122,8 @@ impl<'a> ListedDeletes<'a> {
     }
 
     fn affects(&self, delete: &DeleteCommand, day: Day) -> bool {
-        let day_ms = i64::from(day.0) * DAY_MS;
-        let overlaps = delete.range.from_ms < day_ms + DAY_MS && day_ms < delete.range.to_ms;
+        let day = day.range();
+        let overlaps = delete.range.from < day.to && day.from < delete.range.to;
         overlaps || covers(delete.range, self.requested)
     }
 }
@@ -135,7 +136,7 @@ impl View {
         kind: SeriesKind,
         day: Day,
     ) -> tributary_disk::Result<BTreeSet<u128>> {
-        let range = TimeRange { from_ms: day.start_ms(), to_ms: day.start_ms() + DAY_MS };
+        let range = day.range();
         let listed = ListedDeletes::new(self, tenant, kind, range, range);
         let mut ids = BTreeSet::new();
         for delete in listed.deletes.iter().filter(|delete| listed.affects(delete, day)) {
@@ -168,7 +169,8 @@ impl WindowVisitor for WindowSearch {
 
     fn window(&mut self, _: &Arc<Layout>, _: WindowEnd, end: WindowEnd, delta: &Delta) {
         if let Some(found) = self.found.last_mut() {
-            *found |= delta.count > 0 && (!self.is_covered || self.requested.contains(end.0));
+            *found |=
+                delta.count > 0 && (!self.is_covered || self.requested.contains(end.timestamp()));
         }
     }
 
@@ -176,5 +178,5 @@ impl WindowVisitor for WindowSearch {
 }
 
 fn covers(deleted: TimeRange, requested: TimeRange) -> bool {
-    deleted.from_ms <= requested.from_ms && requested.to_ms <= deleted.to_ms
+    deleted.from <= requested.from && requested.to <= deleted.to
 }

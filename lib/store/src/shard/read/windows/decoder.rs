@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tributary_model::codec::DecodeError;
 use tributary_model::{Delta, Layout, LayoutId, WindowEnd};
+use tributary_time::Timestamp;
 
 use super::plan::{PageGroup, ReadPlan};
 use super::sink::Sink;
@@ -54,7 +55,7 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
         let mut head = Vec::new();
         for (entry, batch) in plan.view.head.by_entry(plan.tenant) {
             for layout_batch in &batch.layouts {
-                if layout_batch.last_end.0 > plan.range.decoded.from_ms {
+                if layout_batch.last_end.timestamp() > plan.range.decoded.from {
                     head.push((entry, layout_batch.cursor()));
                 }
             }
@@ -126,8 +127,8 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
             sink.add_block(&self.block, ranges, request.counters)
         } else {
             let EncodedBlock { visible, hidden } = EncodedBlock::from_entry(&entry.value)?;
-            let values_after_ms = range.values_after_ms;
-            let wanted = Wanted { ranges, values_after_ms, sums: request.sums };
+            let values_after = range.values_after;
+            let wanted = Wanted { ranges, values_after, sums: request.sums };
             if request.counters {
                 let take = |_, end, delta: &Delta| sink.add_hidden(end, delta);
                 self.reader.read(hidden, layout, wanted, take)?;
@@ -150,14 +151,14 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
         let decoded = range.decoded;
         let has_deletes = !group.tombstones.is_empty();
         let with_buckets = TimeRange {
-            from_ms: if request.buckets { range.values_after_ms } else { i64::MAX },
-            to_ms: i64::MAX,
+            from: if request.buckets { range.values_after } else { Timestamp::MAX },
+            to: Timestamp::MAX,
         };
         let with_buckets = with_buckets.intersection(decoded);
         for (entry, cursor) in &mut self.head {
             let batch = cursor.batch();
             // A deleted window counts from the start of its hour, which may be in the range.
-            if batch.first_end.0 > decoded.to_ms && !has_deletes {
+            if batch.first_end.timestamp() > decoded.to && !has_deletes {
                 continue;
             }
             let Some(deltas) = cursor.find(group.id) else { continue };
@@ -178,9 +179,10 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
                 group.tombstones.hide(WriteVersion::Entry(*entry), &mut self.block);
                 passed = sink.add_block(&self.block, &[decoded], request.counters);
             } else {
-                let layout_for = |end: WindowEnd| with_buckets.contains(end.0).then_some(layout);
+                let layout_for =
+                    |end: WindowEnd| with_buckets.contains(end.timestamp()).then_some(layout);
                 let read = deltas.each_with(layout_for, &mut self.delta, |end, delta| {
-                    if decoded.contains(end.0) {
+                    if decoded.contains(end.timestamp()) {
                         passed += 1;
                         sink.add(end, end, delta);
                     }

@@ -1,5 +1,7 @@
 //! A request for windows, and its times as they apply to stored windows.
 
+use tributary_time::Timestamp;
+
 use crate::delete::TimeRange;
 use crate::family::RetentionCutoffs;
 
@@ -14,13 +16,13 @@ pub struct WindowRequest<'a> {
     /// Whether the fine buckets are needed. Otherwise they have undefined values.
     pub buckets: bool,
     /// Windows that end at this time or before may lack their sum and buckets.
-    pub values_after_ms: i64,
+    pub values_after: Timestamp,
     /// Whether the opening sums and the deleted windows are needed too.
     pub counters: bool,
     /// The times that no sum may span, in ascending order. With them, several windows may be passed
     /// as one sum, unless a cut lies between them or their group has deletes. A window that ends at
     /// a cut is before it. With `None`, each window is passed by itself.
-    pub cuts_ms: Option<&'a [i64]>,
+    pub cuts: Option<&'a [Timestamp]>,
 }
 
 /// The times of a request, moved so that the ends of stored windows can be compared with them,
@@ -31,24 +33,23 @@ pub(super) struct ReadRange {
     /// The range of the windows that are decoded.
     pub(super) decoded: TimeRange,
     /// Decoded windows that end at this time or before are added to the opening sum.
-    pub(super) from_ms: i64,
+    pub(super) from: Timestamp,
     /// Decoded windows that end at this time or before need neither their sum nor their buckets.
-    pub(super) values_after_ms: i64,
+    pub(super) values_after: Timestamp,
 }
 
 impl ReadRange {
     pub(super) fn new(request: &WindowRequest<'_>, cutoffs: RetentionCutoffs) -> Self {
-        let from_ms = cutoffs.boundary(request.range.from_ms.max(cutoffs.hours_ms));
-        let to_ms = cutoffs.boundary(request.range.to_ms).max(from_ms);
-        let values_after_ms = if !request.sums && !request.buckets {
-            i64::MAX
+        let from = cutoffs.boundary(request.range.from.max(cutoffs.hours));
+        let to = cutoffs.boundary(request.range.to).max(from);
+        let values_after = if !request.sums && !request.buckets {
+            Timestamp::MAX
         } else if request.counters {
-            i64::MIN
+            Timestamp::MIN
         } else {
-            cutoffs.boundary(request.values_after_ms)
+            cutoffs.boundary(request.values_after)
         };
-        let decoded =
-            TimeRange { from_ms: if request.counters { i64::MIN } else { from_ms }, to_ms };
-        ReadRange { cutoffs, decoded, from_ms, values_after_ms }
+        let decoded = TimeRange { from: if request.counters { Timestamp::MIN } else { from }, to };
+        ReadRange { cutoffs, decoded, from, values_after }
     }
 }

@@ -44,9 +44,9 @@ impl Resolutions {
             if self.has_stream[stream as usize]
                 && let Some(whole) = stream.interval().and_then(|interval| interval.whole_in(range))
             {
-                self.divide(TimeRange { to_ms: whole.from_ms, ..range }, &streams[..finer]);
+                self.divide(TimeRange { to: whole.from, ..range }, &streams[..finer]);
                 self.append(stream, whole);
-                return self.divide(TimeRange { from_ms: whole.to_ms, ..range }, &streams[..finer]);
+                return self.divide(TimeRange { from: whole.to, ..range }, &streams[..finer]);
             }
         }
         self.append(Stream::Values, range);
@@ -58,7 +58,7 @@ impl Resolutions {
         }
         let ranges = &mut self.ranges[stream as usize];
         match ranges.last_mut() {
-            Some(last) if last.to_ms == range.from_ms => last.to_ms = range.to_ms,
+            Some(last) if last.to == range.from => last.to = range.to,
             _ => ranges.push(range),
         }
     }
@@ -66,17 +66,19 @@ impl Resolutions {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use tributary_time::{Millis, Timestamp};
 
-    const MINUTE_MS: i64 = 60_000;
+    use super::*;
 
     /// The minutes that are read from each of some streams.
     fn divided<const N: usize>(streams: [Stream; N], cuts: &[i64]) -> [Vec<(i64, i64)>; N] {
         let mut resolutions = Resolutions::new(streams.into_iter());
+        let time = |minute| Timestamp::EPOCH + Millis::from_mins(minute);
         for pair in cuts.windows(2) {
-            resolutions.add(TimeRange { from_ms: pair[0] * MINUTE_MS, to_ms: pair[1] * MINUTE_MS });
+            resolutions.add(TimeRange { from: time(pair[0]), to: time(pair[1]) });
         }
-        let minutes = |range: &TimeRange| (range.from_ms / MINUTE_MS, range.to_ms / MINUTE_MS);
+        let minute = |time: Timestamp| (time - Timestamp::EPOCH) / Millis::MINUTE;
+        let minutes = |range: &TimeRange| (minute(range.from), minute(range.to));
         streams.map(|stream| resolutions.for_stream(stream).iter().map(minutes).collect())
     }
 

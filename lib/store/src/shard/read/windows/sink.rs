@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tributary_model::{Delta, Layout, WindowEnd};
+use tributary_time::Timestamp;
 
 use super::plan::ReadPlan;
 use super::visitor::WindowVisitor;
@@ -17,11 +18,11 @@ pub(super) struct Sink<'s, V> {
     layout: &'s Arc<Layout>,
     opening: &'s mut CounterSum,
     visitor: &'s mut V,
-    from_ms: i64,
+    from: Timestamp,
     needs_buckets: bool,
     cutoffs: RetentionCutoffs,
     /// Windows that end at this time or before belong to a coarser tier than that of their run.
-    coarser_to_ms: i64,
+    coarser_to: Timestamp,
 }
 
 impl<'s, V: WindowVisitor> Sink<'s, V> {
@@ -37,19 +38,19 @@ impl<'s, V: WindowVisitor> Sink<'s, V> {
             layout,
             opening,
             visitor,
-            from_ms: plan.range.from_ms,
+            from: plan.range.from,
             needs_buckets: plan.request.buckets,
             cutoffs,
-            coarser_to_ms: cutoffs.gone_ms(tier),
+            coarser_to: cutoffs.for_tier(tier),
         }
     }
 
     #[inline(always)]
     pub(super) fn add(&mut self, mut first: WindowEnd, mut last: WindowEnd, delta: &Delta) {
-        if last.0 <= self.from_ms {
+        if last.timestamp() <= self.from {
             return self.add_to_opening(delta);
         }
-        if last.0 <= self.coarser_to_ms {
+        if last.timestamp() <= self.coarser_to {
             first = self.cutoffs.window(first);
             last = self.cutoffs.window(last);
         }
@@ -66,7 +67,7 @@ impl<'s, V: WindowVisitor> Sink<'s, V> {
     }
 
     pub(super) fn add_hidden(&mut self, end: WindowEnd, delta: &Delta) {
-        if end.0 <= self.from_ms {
+        if end.timestamp() <= self.from {
             self.add_to_opening(delta);
         } else {
             self.visitor.hidden(self.layout, self.cutoffs.window(end), delta);
@@ -81,8 +82,8 @@ impl<'s, V: WindowVisitor> Sink<'s, V> {
         with_hidden: bool,
     ) -> usize {
         let is_wanted = |window: &&Window| {
-            let at = ranges.partition_point(|range| range.to_ms < window.end.0);
-            ranges.get(at).is_some_and(|range| range.contains(window.end.0))
+            let at = ranges.partition_point(|range| range.to < window.end.timestamp());
+            ranges.get(at).is_some_and(|range| range.contains(window.end.timestamp()))
         };
         let mut passed = 0;
         for window in block.visible.as_slice().iter().filter(is_wanted) {
@@ -105,7 +106,7 @@ impl<V: WindowVisitor> TakeWindows for Sink<'_, V> {
     }
 
     fn counts(&mut self, windows: WindowCounts<'_>) {
-        if windows.ends[0].0 > self.from_ms.max(self.coarser_to_ms) {
+        if windows.ends[0].timestamp() > self.from.max(self.coarser_to) {
             self.visitor.counts(self.layout, windows);
         } else {
             windows.for_each(|end, delta| self.add(end, end, delta));

@@ -3,11 +3,12 @@
 use std::ops::Range;
 
 use tributary_model::{Layout, LayoutId, Tenant};
+use tributary_time::{Millis, Timestamp};
 
 use super::read_range::{ReadRange, WindowRequest};
 use super::resolutions::Resolutions;
 use crate::delete::TimeRange;
-use crate::family::{DAY_MS, HOUR, Tier, TimePartition};
+use crate::family::{HOUR, Tier, TimePartition};
 use crate::run::{Content, Run, SeriesKind, Slice, Stream, overlapping};
 use crate::shard::model::view::View;
 
@@ -24,7 +25,7 @@ const SUM_WINDOWS: u64 = 4;
 
 /// The slices that a read needs for one kind of group, and the time ranges that it needs from each.
 pub(super) struct Sources<'a> {
-    cuts_ms: Option<&'a [i64]>,
+    cuts: Option<&'a [Timestamp]>,
     range: ReadRange,
     /// The ranges in which the groups may have deletes. Runs of these times are read window by
     /// window.
@@ -52,7 +53,7 @@ impl<'a> Sources<'a> {
         deleted: Vec<TimeRange>,
     ) -> Self {
         Sources {
-            cuts_ms: request.cuts_ms,
+            cuts: request.cuts,
             range,
             deleted,
             slices: Vec::new(),
@@ -78,13 +79,12 @@ impl<'a> Sources<'a> {
             // The decoder reports a layout that is unknown.
             let layout = view.layouts.get(&(tenant.clone(), id));
             let tier = tier.unwrap_or(Tier::Hours);
-            let width_ms =
-                layout.map_or(Layout::MIN_WINDOW_MS.into(), |layout| tier.width_ms(layout));
+            let width = layout.map_or(Layout::MIN_WINDOW, |layout| tier.width(layout));
             let runs = overlapping(runs, self.range.decoded);
             for day_runs in runs.chunk_by(|run, next| run.day() == next.day()) {
-                let sums = self.day_sums(view, tenant, &day_runs[0], width_ms);
+                let sums = self.day_sums(view, tenant, &day_runs[0], width);
                 for run in sums.map_or(day_runs, std::slice::from_ref) {
-                    self.add_run(run, id, tier, width_ms);
+                    self.add_run(run, id, tier, width);
                 }
             }
         }
@@ -124,33 +124,32 @@ impl<'a> Sources<'a> {
         view: &'a View,
         tenant: &Tenant,
         run: &Run,
-        width_ms: i64,
+        width: Millis,
     ) -> Option<&'a Run> {
         let sums = view.catalogue.day_sums(tenant, run).filter(|sums| !self.has_deletes(sums))?;
         let day_runs = view.catalogue.runs_in(tenant, run.content, sums.period());
         let extent = sums.extent();
         let is_whole = extent.intersection(self.range.decoded) == extent && {
-            let resolutions = self.resolutions(sums, extent, Tier::Raw, width_ms);
+            let resolutions = self.resolutions(sums, extent, Tier::Raw, width);
             extent.overlapping(resolutions.for_stream(Stream::Values)).is_empty()
         };
         (is_whole && sums.is_sum_of(day_runs, self.range.cutoffs)).then_some(sums)
     }
 
-    fn add_run(&mut self, run: &'a Run, layout: LayoutId, tier: Tier, width_ms: i64) {
+    fn add_run(&mut self, run: &'a Run, layout: LayoutId, tier: Tier, width: Millis) {
         let mut extent = run.extent();
         if self.has_deletes(run) {
             // A deleted window counts from the start of its hour.
-            extent.from_ms = HOUR.start(run.first_ms);
+            extent.from = HOUR.start(run.first_time);
         }
         if extent.intersection(self.range.decoded).is_empty() {
             return;
         }
-        let resolutions = self.resolutions(run, extent, tier, width_ms);
+        let resolutions = self.resolutions(run, extent, tier, width);
         for stream in run.streams() {
             let ranges = extent.overlapping(resolutions.for_stream(stream));
             let Some((first, last)) = ranges.first().zip(ranges.last()) else { continue };
-            let covered =
-                TimeRange { from_ms: first.from_ms, to_ms: last.to_ms }.intersection(extent);
+            let covered = TimeRange { from: first.from, to: last.to }.intersection(extent);
             for slice in Slice::within(run, stream, covered) {
                 let inside = slice.range().overlapping(ranges);
                 if inside.is_empty() {
@@ -158,7 +157,7 @@ impl<'a> Sources<'a> {
                 }
                 let ranges = self.ranges.len()..self.ranges.len() + inside.len();
                 self.ranges.extend_from_slice(inside);
-                let windows = most_windows(slice.range().intersection(extent), stream, width_ms);
+                let windows = most_windows(slice.range().intersection(extent), stream, width);
                 self.windows += windows;
                 self.slices.push(slice);
                 self.parts.push(SlicePart { layout, tier, ranges, windows });
@@ -167,52 +166,53 @@ impl<'a> Sources<'a> {
     }
 
     /// Divides the times at which a run has data among its streams.
-    fn resolutions(&self, run: &Run, extent: TimeRange, tier: Tier, width_ms: i64) -> Resolutions {
-        let ReadRange { decoded, from_ms, cutoffs, .. } = self.range;
+    fn resolutions(&self, run: &Run, extent: TimeRange, tier: Tier, width: Millis) -> Resolutions {
+        let ReadRange { decoded, from, cutoffs, .. } = self.range;
         let mut resolutions = Resolutions::new(run.streams());
-        if self.has_deletes(run) && run.period().to_ms > from_ms {
+        if self.has_deletes(run) && run.period().to > from {
             resolutions.add_windows(decoded);
             return resolutions;
         }
-        let month_ms = TimePartition::Month.start(run.first_ms);
+        let month = TimePartition::Month.start(run.first_time);
         // Sums may reach beyond a cut if the run has nothing there.
-        let moved = |cut_ms: i64| {
-            if cut_ms <= extent.from_ms {
-                month_ms
-            } else if cut_ms >= extent.to_ms {
-                TimePartition::Month.end(month_ms)
-            } else if tier == Tier::Raw && 300_000 % width_ms == 0 {
+        let moved = |cut: Timestamp| {
+            if cut <= extent.from {
+                month
+            } else if cut >= extent.to {
+                TimePartition::Month.end(month)
+            } else if tier == Tier::Raw && Millis::from_mins(5) % width == Millis::ZERO {
                 // A cut at 12:00:07 separates the same windows of 10 s as one at 12:00:00.
-                cut_ms - cut_ms.rem_euclid(width_ms)
+                cut.floor(width)
             } else {
-                cut_ms
+                cut
             }
         };
-        let mut previous_ms = moved(from_ms);
-        resolutions.add(TimeRange { from_ms: moved(decoded.from_ms), to_ms: previous_ms });
-        let Some(cuts_ms) = self.cuts_ms else {
-            resolutions.add_windows(TimeRange { from_ms: previous_ms, to_ms: decoded.to_ms });
+        let mut previous = moved(from);
+        resolutions.add(TimeRange { from: moved(decoded.from), to: previous });
+        let Some(cuts) = self.cuts else {
+            resolutions.add_windows(TimeRange { from: previous, to: decoded.to });
             return resolutions;
         };
-        let inside = extent.intersection(TimeRange { from_ms, ..decoded });
-        let later = &cuts_ms[cuts_ms.partition_point(|cut_ms| *cut_ms <= inside.from_ms)..];
-        let later = later.iter().map(|cut_ms| cutoffs.boundary(*cut_ms));
-        for cut_ms in later.take_while(|cut_ms| *cut_ms < inside.to_ms).chain([decoded.to_ms]) {
-            let to_ms = moved(cut_ms).max(previous_ms);
-            resolutions.add(TimeRange { from_ms: previous_ms, to_ms });
-            previous_ms = to_ms;
+        let inside = extent.intersection(TimeRange { from, ..decoded });
+        let later = &cuts[cuts.partition_point(|cut| *cut <= inside.from)..];
+        let later = later.iter().map(|cut| cutoffs.boundary(*cut));
+        for cut in later.take_while(|cut| *cut < inside.to).chain([decoded.to]) {
+            let to = moved(cut).max(previous);
+            resolutions.add(TimeRange { from: previous, to });
+            previous = to;
         }
         resolutions
     }
 }
 
 /// The most windows that the chunk of an entry with data in this range can have.
-fn most_windows(range: TimeRange, stream: Stream, width_ms: i64) -> u64 {
-    let intervals = |length_ms: i64| range.to_ms.abs_diff(range.from_ms).div_ceil(length_ms as u64);
+fn most_windows(range: TimeRange, stream: Stream, width: Millis) -> u64 {
+    let range_ms = range.to.abs_diff(range.from).as_ms() as u64;
+    let intervals = |length: Millis| range_ms.div_ceil(length.as_ms() as u64);
     let windows = match stream.interval() {
-        None => intervals(width_ms),
-        Some(TimePartition::Part { length_ms }) => SUM_WINDOWS * intervals(length_ms),
-        Some(TimePartition::Month) => SUM_WINDOWS * intervals(31 * DAY_MS),
+        None => intervals(width),
+        Some(TimePartition::Part { length }) => SUM_WINDOWS * intervals(length),
+        Some(TimePartition::Month) => SUM_WINDOWS * intervals(Millis::from_days(31)),
     };
     windows.max(CHUNK_WINDOWS)
 }

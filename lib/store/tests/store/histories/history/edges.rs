@@ -10,11 +10,11 @@ use tributary_proto::{
     Ack, DeltaBatch, Digest, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
 };
 use tributary_store::{
-    DeleteCommand, DeleteId, ExpireSeries, RetentionCutoffs, SetRetention, ShardCommand, TimeRange,
+    DeleteCommand, DeleteId, ExpireSeries, RetentionCutoffs, SetRetention, ShardCommand,
 };
+use tributary_time::{Millis, Timestamp};
 
 use super::{MessageKind, PlannedMessage};
-use crate::histories::calendar::MINUTE_MS;
 use crate::histories::names::{Names, SHARDS, producer};
 use crate::histories::oracle::plain::{Deletion, Plain};
 use crate::histories::wire;
@@ -199,9 +199,8 @@ impl Edge {
             }
             MessageKind::Cut { tenant, cuts_ms } => {
                 let tenant = names.tenants[*tenant].as_str().to_owned();
-                let [raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms] = *cuts_ms;
-                let kept =
-                    RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms };
+                let [raw, minutes, hours, exemplars, samples] = cuts_ms.map(Timestamp::from_ms);
+                let kept = RetentionCutoffs { raw, minutes, hours, exemplars, samples };
                 let entry = SetRetention { tenant, cutoffs: kept }.into();
                 return Some(Proposal::new(planned.shard, entry));
             }
@@ -212,7 +211,7 @@ impl Edge {
                 return Some(Proposal::forget(planned.shard, forgets, names));
             }
             MessageKind::ExpireProducers { until_ms } => {
-                let forget = ShardCommand::ExpireProducers { until_ms: *until_ms };
+                let forget = ShardCommand::ExpireProducers { until: Timestamp::from_ms(*until_ms) };
                 return Some(Proposal::new(planned.shard, forget));
             }
             MessageKind::Close => ProducerMessage::Close { producer, after: Seq(0) },
@@ -237,7 +236,7 @@ impl Proposal {
             groups: deletes.groups.iter().map(|group| groups[*group].0).collect(),
             series: deletes.series.iter().map(|index| series[*index].0).collect(),
             services: Vec::new(),
-            range: TimeRange { from_ms: deletes.from, to_ms: deletes.to },
+            range: wire::range(deletes.from, deletes.to),
         };
         Proposal { deletes: Arc::new(deletes.clone()), ..Proposal::new(shard, delete.into()) }
     }
@@ -247,7 +246,7 @@ impl Proposal {
         let forget = ExpireSeries {
             tenant: names.tenants[forgets.tenant].clone(),
             groups: forgets.groups.iter().map(|group| groups[*group].0).collect(),
-            until_ms: forgets.to,
+            until: Timestamp::from_ms(forgets.to),
             after: None,
         };
         Proposal { deletes: Arc::new(forgets.clone()), ..Proposal::new(shard, forget.into()) }
@@ -274,7 +273,9 @@ impl Proposal {
         // future.
         let first_ms = data.points.keys().map(|(.., time_ms)| *time_ms).min();
         let came_ms = match first_ms {
-            Some(first_ms) if content.digest() % 8 == 0 => first_ms.saturating_sub(10 * MINUTE_MS),
+            Some(first_ms) if content.digest() % 8 == 0 => {
+                first_ms.saturating_sub(Millis::from_mins(10).as_ms())
+            }
             _ => i64::MAX,
         };
         Proposal { data: Arc::new(data.clone()), came_ms, ..Proposal::new(shard, entry.into()) }

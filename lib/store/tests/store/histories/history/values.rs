@@ -4,15 +4,16 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use tributary_model::SampleValue;
+use tributary_time::{Millis, Timestamp};
 
 use super::MessageKind;
-use crate::histories::calendar::{DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS, month_start};
+use crate::histories::calendar::month_start;
 use crate::histories::names::Names;
 use crate::histories::oracle::plain::{Cell, Deletion, Plain};
 
-const LATEST_MS: i64 = 40 * DAY_MS;
+const LATEST_MS: i64 = Millis::from_days(40).as_ms();
 /// The lengths of a time partition and of a day, at whose multiples rows begin and end.
-const SEAMS_MS: [i64; 2] = [8 * HOUR_MS, DAY_MS];
+const SEAMS_MS: [i64; 2] = [Millis::from_hours(8).as_ms(), Millis::DAY.as_ms()];
 
 pub(super) struct Values<'a> {
     names: &'a Names,
@@ -32,7 +33,7 @@ impl<'a> Values<'a> {
             1 => month_start(2024, 3),
             _ => month_start(2025, rng.gen_range(1..24)),
         };
-        let clock_ms = turn_ms - rng.gen_range(-HOUR_MS..DAY_MS);
+        let clock_ms = turn_ms - rng.gen_range(-Millis::HOUR.as_ms()..Millis::DAY.as_ms());
         let tenants = Names::SPOKEN.0;
         let mut values = Values { names, clock_ms, layouts: vec![0; tenants], active: vec![] };
         values.active = (0..tenants).map(|_| some_groups(rng)).collect();
@@ -42,10 +43,10 @@ impl<'a> Values<'a> {
     /// Advances the clock between two batches, and sometimes changes a layout or the active groups.
     pub(super) fn move_on(&mut self, rng: &mut StdRng) {
         self.clock_ms += match rng.gen_range(0..60) {
-            0 => rng.gen_range(0..20 * DAY_MS),
-            1..4 => rng.gen_range(0..12 * HOUR_MS),
-            4..20 => rng.gen_range(0..10 * MINUTE_MS),
-            20..50 => rng.gen_range(0..30 * SECOND_MS),
+            0 => rng.gen_range(0..Millis::from_days(20).as_ms()),
+            1..4 => rng.gen_range(0..Millis::from_hours(12).as_ms()),
+            4..20 => rng.gen_range(0..Millis::from_mins(10).as_ms()),
+            20..50 => rng.gen_range(0..Millis::from_secs(30).as_ms()),
             _ => 0,
         };
         let tenant = rng.gen_range(0..self.layouts.len());
@@ -59,7 +60,8 @@ impl<'a> Values<'a> {
 
     /// Draws a watermark, usually a few seconds behind the clock.
     pub(super) fn watermark(&self, rng: &mut StdRng) -> i64 {
-        let behind_ms = if rng.gen_ratio(1, 8) { HOUR_MS } else { 10 * SECOND_MS };
+        let behind_ms =
+            if rng.gen_ratio(1, 8) { Millis::HOUR.as_ms() } else { Millis::from_secs(10).as_ms() };
         self.clock_ms - rng.gen_range(0..behind_ms)
     }
 
@@ -70,13 +72,13 @@ impl<'a> Values<'a> {
             // With these cutoffs the previous month soon expires, so that series can expire too.
             return MessageKind::Cut {
                 tenant,
-                cuts_ms: [self.clock_ms - rng.gen_range(0..DAY_MS); 5],
+                cuts_ms: [self.clock_ms - rng.gen_range(0..Millis::DAY.as_ms()); 5],
             };
         }
         let mut at_ms = self.clock_ms - rng.gen_range(0..LATEST_MS);
         let [raw, minutes, hours, exemplars] = [(); 4].map(|()| {
             let cut_ms = at_ms;
-            at_ms -= if rng.r#gen() { 0 } else { rng.gen_range(-DAY_MS..LATEST_MS) };
+            at_ms -= if rng.r#gen() { 0 } else { rng.gen_range(-Millis::DAY.as_ms()..LATEST_MS) };
             cut_ms
         });
         let samples = self.clock_ms - rng.gen_range(0..2 * LATEST_MS);
@@ -86,9 +88,9 @@ impl<'a> Values<'a> {
     /// Draws a delete. Most cover recent data, for seconds to days; some have no start or no end.
     pub(super) fn delete(&self, rng: &mut StdRng) -> MessageKind {
         let length_ms = match rng.gen_range(0..10) {
-            0..3 => MINUTE_MS,
-            3..6 => 2 * HOUR_MS,
-            6..8 => 3 * DAY_MS,
+            0..3 => Millis::MINUTE.as_ms(),
+            3..6 => Millis::from_hours(2).as_ms(),
+            6..8 => Millis::from_days(3).as_ms(),
             _ => LATEST_MS,
         };
         let from = self.time(rng) - rng.gen_range(0..=length_ms);
@@ -141,8 +143,8 @@ impl<'a> Values<'a> {
         let series = rng.gen_range(0..Names::SPOKEN.2);
         let group = self.active[tenant][0];
         let layout = self.layouts[tenant];
-        let last_ms = self.clock_ms - self.clock_ms.rem_euclid(MINUTE_MS);
-        for time_ms in (0..366).map(|day| last_ms - day * DAY_MS) {
+        let last_ms = Timestamp::from_ms(self.clock_ms).floor(Millis::MINUTE).as_ms();
+        for time_ms in (0..366).map(|day| last_ms - day * Millis::DAY.as_ms()) {
             plain.points.insert((tenant, series, time_ms), bits(rng));
             plain.cells.insert(
                 (tenant, group, layout, time_ms),
@@ -172,7 +174,8 @@ impl<'a> Values<'a> {
             let tenant = rng.gen_range(0..self.layouts.len());
             let group = *self.active[tenant].choose(rng).expect("some");
             let end_ms = self.time(rng);
-            let minute_ms = (end_ms.div_euclid(MINUTE_MS) + 1) * MINUTE_MS;
+            let minute_ms =
+                (Timestamp::from_ms(end_ms).floor(Millis::MINUTE) + Millis::MINUTE).as_ms();
             let slowest = (rng.gen_range(1..5), end_ms, rng.gen_range(1..9));
             plain.exemplars.insert((tenant, group, minute_ms), slowest);
         }
@@ -195,12 +198,15 @@ impl<'a> Values<'a> {
         } else {
             self.layouts[tenant]
         };
-        let width_ms = i64::from(self.names.layouts[layout].window_ms());
+        let width_ms = self.names.layouts[layout].window_width().as_ms();
         let first_ms = self.time(rng).div_euclid(width_ms) * width_ms;
         // The total of these counts overflows 64 bits. The total of one hour must not, since a
         // rollup can merge it into one window.
-        let (more, step_ms) =
-            if many > 1 && rng.gen_ratio(1, 3) { (1 << 59, HOUR_MS) } else { (0, width_ms) };
+        let (more, step_ms) = if many > 1 && rng.gen_ratio(1, 3) {
+            (1 << 59, Millis::HOUR.as_ms())
+        } else {
+            (0, width_ms)
+        };
         for number in 0..many {
             let end_ms = first_ms + number * step_ms;
             let mut cell = cell(rng, self.names.layouts[layout].buckets());
@@ -217,16 +223,20 @@ impl<'a> Values<'a> {
         let series = rng.gen_range(0..Names::SPOKEN.2);
         let time_ms = self.time(rng);
         // Half of the timestamps are whole minutes, so that some collide.
-        let time_ms = if rng.r#gen() { time_ms - time_ms.rem_euclid(MINUTE_MS) } else { time_ms };
+        let time_ms = if rng.r#gen() {
+            time_ms - time_ms.rem_euclid(Millis::MINUTE.as_ms())
+        } else {
+            time_ms
+        };
         plain.points.insert((tenant, series, time_ms), bits(rng));
     }
 
     /// Draws an event time, which is current or late.
     fn time(&self, rng: &mut StdRng) -> i64 {
         let late_ms = match rng.gen_range(0..20) {
-            0..11 => rng.gen_range(0..10 * SECOND_MS),
-            11..14 => rng.gen_range(0..HOUR_MS),
-            14..17 => rng.gen_range(0..2 * DAY_MS),
+            0..11 => rng.gen_range(0..Millis::from_secs(10).as_ms()),
+            11..14 => rng.gen_range(0..Millis::HOUR.as_ms()),
+            14..17 => rng.gen_range(0..Millis::from_days(2).as_ms()),
             _ => rng.gen_range(0..=LATEST_MS),
         };
         let time_ms = self.clock_ms - late_ms;
@@ -234,7 +244,7 @@ impl<'a> Values<'a> {
             return time_ms;
         }
         let seam_ms = SEAMS_MS.choose(rng).expect("some");
-        let around_ms = [-1, 0, 0, 1].choose(rng).expect("some") * 10 * SECOND_MS;
+        let around_ms = [-1, 0, 0, 1].choose(rng).expect("some") * Millis::from_secs(10).as_ms();
         time_ms - time_ms.rem_euclid(*seam_ms) + around_ms
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::histories::calendar::{DAY_MS, HOUR_MS, MINUTE_MS};
+use tributary_time::Millis;
 
 /// Tenant, group, layout, end of the window.
 pub(crate) type CellKey = (usize, usize, usize, i64);
@@ -91,7 +91,7 @@ impl Plain {
     /// ahead of its arrival.
     pub(crate) fn timely(&self, came_ms: i64, cutoffs: impl Fn(usize) -> Cutoffs) -> Plain {
         let mut timely = self.clone();
-        let latest_ms = came_ms.saturating_add(10 * MINUTE_MS);
+        let latest_ms = came_ms.saturating_add(Millis::from_mins(10).as_ms());
         let is_timely = |tenant, time| time > cutoffs(tenant).samples && time <= latest_ms;
         timely.points.retain(|(tenant, _, time), _| is_timely(*tenant, *time));
         timely
@@ -141,7 +141,7 @@ impl Plain {
                 self.cells.insert(key, cell);
                 continue;
             }
-            let hour = (end - 1).div_euclid(HOUR_MS) * HOUR_MS;
+            let hour = (end - 1).div_euclid(Millis::HOUR.as_ms()) * Millis::HOUR.as_ms();
             let end = if end > cutoffs.raw { hour.max(*from) + 1 } else { end };
             self.hidden.entry((key_tenant, group, layout, end)).or_default().add(&cell);
         }
@@ -238,7 +238,7 @@ impl Cutoffs {
     /// Returns the later of the old and the new cutoffs. A finer resolution is never kept longer
     /// than a coarser one.
     pub(crate) fn moved(self, [raw, minutes, hours, exemplars, samples]: [i64; 5]) -> Self {
-        let day = |time: i64| time.div_euclid(DAY_MS) * DAY_MS;
+        let day = |time: i64| time.div_euclid(Millis::DAY.as_ms()) * Millis::DAY.as_ms();
         let hours = day(hours).max(self.hours);
         let minutes = day(minutes).max(self.minutes).max(hours);
         let exemplars = day(exemplars).max(self.exemplars);
@@ -251,8 +251,8 @@ impl Cutoffs {
         let up_to = |width: i64| (end + width - 1).div_euclid(width) * width;
         match end {
             _ if end > self.raw || end <= self.hours => end,
-            _ if end > self.minutes => up_to(MINUTE_MS),
-            _ => up_to(HOUR_MS),
+            _ if end > self.minutes => up_to(Millis::MINUTE.as_ms()),
+            _ => up_to(Millis::HOUR.as_ms()),
         }
     }
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_model::MAX_AHEAD_MS;
+use tributary_model::MAX_AHEAD;
 use tributary_proto::{Ack, Digest, ProducerId, ProducerMessage, Seq};
 use tributary_store::{DeleteId, RetentionCutoffs, SetRetention, ShardCommand};
+use tributary_time::Timestamp;
 
 use super::plain::{Cutoffs, Deletion, Plain};
 use crate::histories::calendar::start_of_month;
@@ -64,8 +65,8 @@ impl State {
                 return if is_known { Expected::Answered(Duplicate) } else { Expected::Taken };
             }
             ShardCommand::ExpireSeries(_) => return Expected::Taken,
-            ShardCommand::ExpireProducers { until_ms } => {
-                let is_new = self.forgets_until(*until_ms).is_some();
+            ShardCommand::ExpireProducers { until } => {
+                let is_new = self.forgets_until(until.as_ms()).is_some();
                 return if is_new { Expected::Taken } else { Expected::Answered(Duplicate) };
             }
         };
@@ -112,7 +113,7 @@ impl State {
                 let until = start_of_month(proposal.deletes.to).min(gone);
                 return self.plain.forget(&proposal.deletes, until);
             }
-            ShardCommand::ExpireProducers { until_ms } => return self.forget_producers(*until_ms),
+            ShardCommand::ExpireProducers { until } => return self.forget_producers(until.as_ms()),
             ShardCommand::DeleteCommand(delete) => {
                 let cutoffs = self.cutoffs(proposal.deletes.tenant);
                 self.plain.delete(&proposal.deletes, &cutoffs);
@@ -140,7 +141,7 @@ impl State {
                 if *watermark_ms > i64::MIN && !is_forgotten {
                     producer
                         .promised_ms
-                        .take_if(|known_ms| *known_ms > watermark_ms + MAX_AHEAD_MS);
+                        .take_if(|known_ms| *known_ms > watermark_ms + MAX_AHEAD.as_ms());
                 }
                 Some(*watermark_ms)
             }
@@ -177,9 +178,8 @@ impl State {
     /// The tenant of the command, and its cutoffs afterwards.
     fn moved(&self, cut: &SetRetention) -> (usize, Cutoffs) {
         let tenant = TENANTS.iter().position(|name| *name == cut.tenant).expect("one of them");
-        let RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms } =
-            cut.cutoffs;
-        let cutoffs = [raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms];
+        let RetentionCutoffs { raw, minutes, hours, exemplars, samples } = cut.cutoffs;
+        let cutoffs = [raw, minutes, hours, exemplars, samples].map(Timestamp::as_ms);
         (tenant, self.cutoffs(tenant).moved(cutoffs))
     }
 

@@ -84,5 +84,5 @@ impl History {
 
 /// The width of an edge's windows by default.
 pub(crate) fn window_s() -> u32 {
-    Layout::default().window_ms() / 1000
+    Layout::default().window_width().as_secs() as u32
 }

@@ -10,6 +10,7 @@ use tributary_model::{
     WindowEnd, decode_exemplars,
 };
 use tributary_otlp::{Config, GroupTable, Walker, WindowDeltas};
+use tributary_time::{NanoTimestamp, Timestamp};
 use tributary_traffic::company::{Company, DAY_S, Traffic, request};
 
 use crate::history::History;
@@ -110,12 +111,12 @@ fn walk(traffic: &Traffic, region: u32, exemplars: &mut ExemplarsByGroup) -> Del
     let groups = Arc::new(GroupTable::new(1 << 20));
     let mut walker = Walker::new(config.clone(), groups.clone(), 1);
     let mut windows = WindowDeltas::default();
-    let now_ns = u64::from(SECONDS.end) * 1_000_000_000;
+    let now = NanoTimestamp::from(Timestamp::from_secs(SECONDS.end.into()));
     for second in SECONDS {
         let mut spans = traffic.spans(second);
         spans.retain(|span| COMPANY.region(span.instance) == region);
         let body = request(&COMPANY, spans);
-        let walked = walker.walk(&body, &tenant, now_ns).unwrap();
+        let walked = walker.walk(&body, &tenant, now).unwrap();
         windows.merge(&config.layout, &walked.partial);
         let by_group = exemplars.entry(tenant.clone()).or_default();
         for (cell, exemplar) in walked.partial.cells.iter().zip(&walked.exemplars) {

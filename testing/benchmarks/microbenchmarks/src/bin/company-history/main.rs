@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 use tributary_microbench::{BatchSender, Running, apply_default_retention};
 use tributary_runtime::MetricValue;
 use tributary_store::{Options, StoreHandle};
+use tributary_time::Timestamp;
 use tributary_traffic::company::{Company, Traffic};
 
 use crate::history::{History, window_s};
@@ -87,10 +88,10 @@ async fn write(store: &StoreHandle, company: Company, history: History) -> anyho
     // its producer.
     let mut sender = BatchSender::new(store, history.from.into());
     while let Some(part) = parts.recv().await {
-        let end_ms = i64::from(part.end_s) * 1000;
-        sender.send(part.batches, end_ms).await?;
+        let end = Timestamp::from_secs(part.end_s.into());
+        sender.send(part.batches, end).await?;
         sender.send_exemplars(part.exemplars).await?;
-        apply_default_retention(store, end_ms).await?;
+        apply_default_retention(store, end).await?;
         eprintln!("{:.1} hours are left", f64::from(history.until - part.end_s) / 3600.0);
     }
     generator.await?;

@@ -9,6 +9,7 @@ use tributary_model::{
     BatchWriter, Exemplar, Exemplars, ExemplarsByGroup, Group, Layout, SpanIds, Tenant, WindowEnd,
     encode_exemplars,
 };
+use tributary_time::NanoTimestamp;
 use tributary_traffic::company::{Company, DAY_S, Peer, Span, Traffic};
 
 use crate::label_set::LabelSet;
@@ -197,12 +198,12 @@ impl CountedGroup {
 
 fn exemplar(span: &Span, label_set: LabelSet) -> Option<Exemplar> {
     let ids = SpanIds { trace: span.trace_id, span: span.id };
-    let end_ms = (span.end_ns / 1_000_000) as i64;
+    let end = NanoTimestamp::from_ns(span.end_ns).to_timestamp();
     match label_set {
-        LabelSet::Spans { .. } => Some(Exemplar { duration_ns: span.duration_ns, end_ms, ids }),
-        LabelSet::Dependencies { peer: Peer::Pod(_), .. } => Some(Exemplar::for_call(ids, end_ms)),
+        LabelSet::Spans { .. } => Some(Exemplar { duration_ns: span.duration_ns, end, ids }),
+        LabelSet::Dependencies { peer: Peer::Pod(_), .. } => Some(Exemplar::for_call(ids, end)),
         LabelSet::Inbound { .. } => {
-            Some(Exemplar::for_call(SpanIds { span: span.parent_id?, ..ids }, end_ms))
+            Some(Exemplar::for_call(SpanIds { span: span.parent_id?, ..ids }, end))
         }
         LabelSet::Dependencies { .. } | LabelSet::Instances { .. } => None,
     }

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::f64::consts::TAU;
 
-use tributary_incidents::{STEP_MS, Target};
+use tributary_incidents::{STEP, Target};
 use tributary_model::PeerKind;
 use tributary_query::Node;
+use tributary_time::Millis;
 use tributary_traffic::Rng;
 
 /// Time is counted in steps, from midnight UTC of a Monday.
-pub(crate) const MINUTE: i64 = 60_000 / STEP_MS;
+pub(crate) const MINUTE: i64 = Millis::MINUTE.as_ms() / STEP.as_ms();
 pub(crate) const HOUR: i64 = 60 * MINUTE;
 pub(crate) const DAY: i64 = 24 * HOUR;
 /// The name, the share of the traffic, and the hours ahead of UTC.

@@ -5,16 +5,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use tributary_incidents::{
-    Aggregates, Names, Period, Query, Row, STEP_MS, Slice, Target, Targets, Totals,
+    Aggregates, Names, Period, Query, Row, STEP, Slice, Target, Targets, Totals,
 };
 use tributary_model::PeerKind;
 use tributary_query::source::SourceError;
+use tributary_time::{Millis, Timestamp};
 
 use crate::company::{Company, DAY, MINUTE, REGIONS};
 use crate::region::{Region, Sums};
 
 /// Monday, 5 January 2026, 00:00 UTC.
-pub(crate) const START_MS: i64 = 1_767_571_200_000;
+pub(crate) const START: Timestamp = Timestamp::from_ms(1_767_571_200_000);
 const ROLLUP_STEPS: usize = 5 * MINUTE as usize;
 const KEPT_STEPS: usize = 2 * DAY as usize;
 
@@ -53,9 +54,10 @@ impl<'a> Counts<'a> {
         }
     }
 
-    fn steps_of(&self, start_ms: i64, range_ms: i64) -> Range<usize> {
-        let step = |ms: i64| ((ms - START_MS) / STEP_MS).clamp(0, self.steps.len() as i64) as usize;
-        step(start_ms)..step(start_ms + range_ms)
+    fn steps_of(&self, start: Timestamp, range: Millis) -> Range<usize> {
+        let step =
+            |time: Timestamp| ((time - START) / STEP).clamp(0, self.steps.len() as i64) as usize;
+        step(start)..step(start + range)
     }
 
     fn totals(&self, row: usize, mut steps: Range<usize>) -> Totals {
@@ -96,9 +98,8 @@ impl Aggregates for Counts<'_> {
         _: &mut Names,
         visit: &mut (dyn for<'r> FnMut(Row<'r>) + Send),
     ) -> Result<(), SourceError> {
-        let range = |step: usize| {
-            self.steps_of(query.start_ms + step as i64 * query.step_ms, query.range_ms)
-        };
+        let range =
+            |step: usize| self.steps_of(query.start + step as i64 * query.step, query.range);
         let ranges: Vec<_> = (0..query.steps).map(range).collect();
         let is_wanted = |target: &Target| match (query.targets, target) {
             (Targets::One(wanted), _) => wanted == target,
@@ -125,13 +126,14 @@ impl Aggregates for Counts<'_> {
         Ok(())
     }
 
-    async fn requests(&self, period: Period, step_ms: i64) -> Result<Vec<f64>, SourceError> {
+    async fn requests(&self, period: Period, step: Millis) -> Result<Vec<f64>, SourceError> {
         let firsts = (0..REGIONS.len()).map(|region| region * self.company.targets.len());
         let rows: Vec<_> = firsts.flat_map(|first| first..first + self.company.services).collect();
-        Ok((period.start_ms..period.end_ms)
-            .step_by(step_ms as usize)
-            .map(|start_ms: i64| -> f64 {
-                let steps = self.steps_of(start_ms, step_ms);
+        Ok((period.start.as_ms()..period.end.as_ms())
+            .step_by(step.as_ms() as usize)
+            .map(Timestamp::from_ms)
+            .map(|start| -> f64 {
+                let steps = self.steps_of(start, step);
                 rows.iter().map(|row| self.totals(*row, steps.clone()).requests).sum()
             })
             .collect())

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use clap::{Parser, value_parser};
 use mimalloc::MiMalloc;
 use tributary_bench::cpu;
-use tributary_incidents::{Incident, Present, Progress, STEP_MS, Watcher};
+use tributary_incidents::{Incident, Present, Progress, STEP, Watcher};
 use tributary_traffic::Rng;
 
 mod company;
@@ -21,7 +21,7 @@ mod region;
 mod report;
 
 use company::{Company, DAY, HOUR, REGIONS};
-use counts::{Counts, START_MS};
+use counts::{Counts, START};
 use region::Region;
 use report::Report;
 
@@ -85,7 +85,7 @@ async fn watch(
         let before = cpu::process_seconds()?;
         counts.extend(regions, end);
         generating += cpu::process_seconds()? - before;
-        let present = Present { end_ms: START_MS + end * STEP_MS, gaps: Vec::new() };
+        let present = Present { end: START + end * STEP, gaps: Vec::new() };
         while !watcher.has_reached(&present) {
             watcher.follow(&counts, &present).await?;
             for record in watcher.records() {

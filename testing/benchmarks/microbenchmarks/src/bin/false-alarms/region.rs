@@ -3,13 +3,13 @@
 
 use std::cmp::Reverse;
 
-use tributary_incidents::{STEP_MS, Totals};
+use tributary_incidents::{STEP, Totals};
 use tributary_traffic::Rng;
 
 use crate::company::{Between, Company, HOUR, MINUTE, REGIONS, draw};
 use crate::episodes::{Effect, Episode};
 
-const STEP_SECONDS: f64 = STEP_MS as f64 / 1000.0;
+const STEP_SECONDS: f64 = STEP.as_secs_f64();
 /// The standard deviation of the logarithm, and the correlation time in steps, with which these
 /// wander: the own time quickly, the own time slowly, the traffic, and the share of failures.
 const WANDERING: [(f64, i64); 4] =
@@ -186,7 +186,7 @@ impl<'a> Region<'a> {
         }
         if state.pause_ms > 0.0 {
             // A request that arrives during the pause waits for its end.
-            own_ms += (state.pause_ms - rng.unit() * STEP_MS as f64).max(0.0);
+            own_ms += (state.pause_ms - rng.unit() * STEP.as_ms() as f64).max(0.0);
         }
         if state.cold_requests > 0 {
             state.cold_requests -= 1;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use tributary_incidents::{Incident, STEP_MS};
+use tributary_incidents::{Incident, STEP};
+use tributary_time::Timestamp;
 
 use crate::company::{Company, DAY, HOUR, MINUTE, REGIONS};
-use crate::counts::START_MS;
+use crate::counts::START;
 use crate::episodes::{Effect, Episode};
 
 const MAX_FALSE_ALARMS_A_DAY: f64 = 1.0;
@@ -69,7 +70,7 @@ impl Report<'_> {
             let start = time(fault.steps.start);
             print!("| {start} | {name}: {} | {median_ms:.1} | {roots} ", fault.name);
             if let Some(incident) = due.find(|incident| incident.root == name) {
-                let seconds = |ms: i64| (ms - START_MS - fault.steps.start * STEP_MS) / 1000;
+                let seconds = |time: Timestamp| (time - START - fault.steps.start * STEP).as_secs();
                 println!("| {} | {} |", seconds(incident.found_at), seconds(incident.since));
                 found += 1;
             } else {
@@ -113,8 +114,8 @@ fn verdict(requirement: &str, holds: bool) -> bool {
     holds
 }
 
-fn step(time_ms: i64) -> i64 {
-    (time_ms - START_MS) / STEP_MS
+fn step(time: Timestamp) -> i64 {
+    (time - START) / STEP
 }
 
 fn date(day: i64) -> String {

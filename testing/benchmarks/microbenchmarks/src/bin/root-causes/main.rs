@@ -7,11 +7,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use tributary_incidents::{Incident, IncidentState, Present, Progress, STEP_MS, Watcher};
+use tributary_incidents::{Incident, IncidentState, Present, Progress, STEP, Watcher};
 
 mod scenario;
 
-use scenario::{START_MS, Scenario};
+use scenario::{START, Scenario};
+use tributary_time::{Millis, Timestamp};
 
 const MAX_POINTS: usize = 1 << 24;
 const LEAST_RIGHT_PERCENT: usize = 90;
@@ -95,8 +96,8 @@ const PLAIN: &str = "the plain rule is right";
 async fn watch(scenario: &Scenario) -> anyhow::Result<Outcome> {
     let mut watcher = Watcher::new(Vec::new(), Progress::default(), MAX_POINTS);
     let mut incidents = BTreeMap::<String, (Incident, String)>::new();
-    for step in 0..=1000 * scenario.length_s / STEP_MS {
-        let present = Present { end_ms: START_MS + step * STEP_MS, gaps: Vec::new() };
+    for step in 0..=Millis::from_secs(scenario.length_s) / STEP {
+        let present = Present { end: START + step * STEP, gaps: Vec::new() };
         while !watcher.has_reached(&present) {
             watcher.follow(scenario, &present).await?;
         }
@@ -117,6 +118,6 @@ async fn watch(scenario: &Scenario) -> anyhow::Result<Outcome> {
 }
 
 /// The seconds since the start of the scenario.
-fn seconds(time_ms: i64) -> f64 {
-    (time_ms - START_MS) as f64 / 1000.0
+fn seconds(time: Timestamp) -> f64 {
+    (time - START).as_secs_f64()
 }

@@ -9,14 +9,15 @@ use async_trait::async_trait;
 use flate2::read::GzDecoder;
 use serde::Deserialize;
 use tributary_incidents::{
-    Aggregates, Names, Period, Query, Row, STEP_MS, Slice, Target, Targets, Totals,
+    Aggregates, Names, Period, Query, Row, STEP, Slice, Target, Targets, Totals,
 };
 use tributary_model::PeerKind;
 use tributary_query::Node;
 use tributary_query::source::SourceError;
+use tributary_time::{Millis, Timestamp};
 
 /// The time at which each scenario begins: Monday, 5 January 2026, 00:00 UTC.
-pub(crate) const START_MS: i64 = 1_767_571_200_000;
+pub(crate) const START: Timestamp = Timestamp::from_ms(1_767_571_200_000);
 
 #[derive(Deserialize)]
 pub(crate) struct Scenario {
@@ -60,11 +61,11 @@ impl RecordedTarget {
         }
     }
 
-    fn totals(&self, start_ms: i64, range_ms: i64) -> Totals {
-        let index = |time_ms: i64| {
-            self.steps.partition_point(|step| START_MS + step[0] as i64 * STEP_MS < time_ms)
+    fn totals(&self, start: Timestamp, range: Millis) -> Totals {
+        let index = |time: Timestamp| {
+            self.steps.partition_point(|step| START + step[0] as i64 * STEP < time)
         };
-        let steps = &self.steps[index(start_ms)..index(start_ms + range_ms)];
+        let steps = &self.steps[index(start)..index(start + range)];
         let totals = |step: &[f64; 7]| {
             let [_, requests, failures, sum_ms, squares, logarithms, squared_logarithms] = *step;
             Totals {
@@ -102,9 +103,8 @@ impl Aggregates for Scenario {
             if !is_wanted {
                 continue;
             }
-            let start_ms = |step: usize| query.start_ms + step as i64 * query.step_ms;
-            let by_step =
-                (0..query.steps).map(|at| (at, recorded.totals(start_ms(at), query.range_ms)));
+            let start = |step: usize| query.start + step as i64 * query.step;
+            let by_step = (0..query.steps).map(|at| (at, recorded.totals(start(at), query.range)));
             let steps: Vec<_> = by_step.filter(|(_, totals)| totals.requests > 0.0).collect();
             if !steps.is_empty() {
                 visit(Row { slice: &slice, target: &target, steps: &steps });
@@ -113,13 +113,12 @@ impl Aggregates for Scenario {
         Ok(())
     }
 
-    async fn requests(&self, period: Period, step_ms: i64) -> Result<Vec<f64>, SourceError> {
+    async fn requests(&self, period: Period, step: Millis) -> Result<Vec<f64>, SourceError> {
         let services = self.targets.iter().filter(|recorded| recorded.callee.is_none());
-        Ok((period.start_ms..period.end_ms)
-            .step_by(step_ms as usize)
-            .map(|start_ms| {
-                services.clone().map(|service| service.totals(start_ms, step_ms).requests).sum()
-            })
+        Ok((period.start.as_ms()..period.end.as_ms())
+            .step_by(step.as_ms() as usize)
+            .map(Timestamp::from_ms)
+            .map(|start| services.clone().map(|service| service.totals(start, step).requests).sum())
             .collect())
     }
 }

@@ -8,6 +8,7 @@ use tributary_bench::cpu;
 use tributary_microbench::BatchSender;
 use tributary_model::{DeltaSet, GroupContent, WindowEnd};
 use tributary_store::StoreHandle;
+use tributary_time::Timestamp;
 use tributary_traffic::series::{Feed, Shape, Summary, Survey, Window};
 
 use super::groups::{Groups, weighed};
@@ -34,12 +35,12 @@ pub(crate) async fn feed(
     let mut content = DeltaSet::default();
     for (nth, window) in (1..=shape.windows()).zip(Feed::new(shape)) {
         survey.add(&window);
-        let end_ms = window.end_ms;
+        let end = Timestamp::from_ms(window.end_ms);
         add(&mut content, groups, window);
         if nth % flush_windows == 0 || nth == shape.windows() {
             let parts = std::mem::take(&mut content).by_shard(store.shards()).into_iter();
             let batches = parts.map(|(shard, part)| (shard, vec![part.encode()]));
-            sender.send(batches.collect(), end_ms).await?;
+            sender.send(batches.collect(), end).await?;
         }
     }
     let used = Used {

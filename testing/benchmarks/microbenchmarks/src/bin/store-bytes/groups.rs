@@ -2,6 +2,7 @@
 
 use anyhow::Context;
 use tributary_model::{Delta, Group, GroupId, Layout, SPAN_WEIGHT, SpanKind, StatusCode, Tenant};
+use tributary_time::Millis;
 use tributary_traffic::series::{Shape, WINDOW_MS};
 use tributary_traffic::spans;
 
@@ -14,7 +15,7 @@ pub(crate) struct Groups {
 
 impl Groups {
     pub(crate) fn from_shape(shape: &Shape) -> anyhow::Result<Self> {
-        let layout = Layout::new(WINDOW_MS as u32, Layout::default().bounds_ns().into())
+        let layout = Layout::new(Millis::from_ms(WINDOW_MS), Layout::default().bounds_ns().into())
             .context("a legal layout")?;
         let tenant = Tenant::default();
         let catalogue = shape.catalogue();

@@ -7,7 +7,10 @@ use serde::Serialize;
 use tributary_bench::{cpu, folder};
 use tributary_model::{GroupId, SPAN_WEIGHT, WindowEnd};
 use tributary_oracle::Delta;
-use tributary_store::{CounterSum, GroupHistory, LayoutHistory, Projection, StoreHandle, View};
+use tributary_store::{
+    CounterSum, GroupHistory, LayoutHistory, Projection, StoreHandle, TimeRange, View,
+};
+use tributary_time::Timestamp;
 use tributary_traffic::series::{History, Shape};
 
 use super::groups::{Groups, weighed};
@@ -40,8 +43,11 @@ pub(crate) async fn scan(
     for (id, _) in &groups.all {
         ids_by_shard[usize::from(id.shard(store.shards()))].push(*id);
     }
-    let range = (shape.start_ms(), shape.end_ms());
-    let windows = (range.1 - range.0) / i64::from(groups.layout.window_ms());
+    let range = TimeRange {
+        from: Timestamp::from_ms(shape.start_ms()),
+        to: Timestamp::from_ms(shape.end_ms()),
+    };
+    let windows = (range.to - range.from) / groups.layout.window_width();
     let at_once = (WINDOWS_AT_ONCE / windows as usize).clamp(1, 256);
     folder::forget_pages();
     let mut rates = Vec::new();
@@ -71,13 +77,15 @@ pub(crate) async fn compare(
     shape: &Shape,
 ) -> anyhow::Result<u64> {
     let views = store.views();
+    let to = Timestamp::from_ms(shape.end_ms());
     let mut found = 0;
     for (number, (id, group)) in groups.all.iter().enumerate() {
         let view = &views[usize::from(id.shard(store.shards()))];
         let expected: BTreeMap<i64, Delta> =
             History::new(shape, number).filter(|(_, delta)| delta.count > 0).collect();
         for from_ms in [shape.start_ms(), shape.months_end_ms()] {
-            let history = read(view, groups, *id, from_ms, shape.end_ms()).await?;
+            let from = Timestamp::from_ms(from_ms);
+            let history = read(view, groups, *id, TimeRange { from, to }).await?;
             equal(history, groups, from_ms, &expected).with_context(|| {
                 format!("{} {}, from {from_ms}", group.service, group.span_name)
             })?;
@@ -91,16 +99,14 @@ async fn read(
     view: &View,
     groups: &Groups,
     group: GroupId,
-    from_ms: i64,
-    to_ms: i64,
+    range: TimeRange,
 ) -> anyhow::Result<GroupHistory> {
     let projection = Projection {
         sums: true,
         bounds_ns: Some(groups.layout.fine_bounds_ns().into()),
         ..Projection::default()
     };
-    let found =
-        view.group_histories(&groups.tenant, &[group], (from_ms, to_ms), &projection).await?;
+    let found = view.group_histories(&groups.tenant, &[group], range, &projection).await?;
     found.into_iter().next().context("one history for one group")
 }
 
