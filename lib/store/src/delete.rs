@@ -17,7 +17,8 @@ use crate::matcher::Matcher;
 pub struct DeleteId(pub u128);
 
 impl DeleteId {
-    /// The highest 64 bits of the id of a delete that erases. Other ids are random, or hashes.
+    /// The marker in the highest 64 bits of an id that makes its delete erase, which means that it
+    /// also takes its spans out of the counters. Other ids are random, or hashes.
     const ERASES: u128 = (u64::MAX as u128) << 64;
 
     /// Makes the id of a delete that **erases**, which means that it also takes its spans out of

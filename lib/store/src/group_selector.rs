@@ -14,7 +14,8 @@ const MAX_SERVICES: usize = 256;
 pub struct GroupSelector<'a> {
     pub(crate) naming: &'a Naming,
     pub(crate) metrics: MetricSelector<'a>,
-    /// The families that may have selected metrics. One sum stands for all of them.
+    /// The metric families of which the matchers may select a metric. A single `Family::Sum` with
+    /// an empty name stands for all families of that kind.
     pub(crate) families: Vec<Family>,
     label_matchers: Vec<&'a Matcher>,
     family_matchers: Option<Vec<Matcher>>,

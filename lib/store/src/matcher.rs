@@ -193,8 +193,8 @@ impl Matcher {
     }
 }
 
-/// These constructors make the candidates of `=` and `=~`. The negated operators have the same
-/// prefixes, and the opposite `others_pass`.
+/// Constructors that find which label values a matcher with `=` or `=~` has to be tested with. The
+/// negated operators have the same prefixes, and the opposite `others_pass`.
 impl CandidateValues {
     fn from_value(value: &str) -> Self {
         let prefixes = vec![ValuePrefix { start: value.into(), is_exact: true }];

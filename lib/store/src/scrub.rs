@@ -39,7 +39,8 @@ pub struct Progress {
 pub struct Scrubber {
     store: StoreHandle,
     disk: Arc<dyn Disk>,
-    /// Interval between two rounds. Zero: rounds start on request only.
+    /// The interval between two rounds of scrubbing, each of which reads all shards. If it is zero,
+    /// rounds start only on request.
     every: Duration,
     /// The clock that decides when a round is due.
     clock: Arc<dyn Clock>,
@@ -55,17 +56,18 @@ pub struct ScrubHandle {
 }
 
 const PATH: &str = "shards/SCRUB";
-/// The delay after a page, as a multiple of the time that the page took.
+/// How long the scrubber sleeps after a page of rows, as a multiple of the time that the page took.
+/// With 49, it reads for about 2% of the time.
 const PAUSE_FACTOR: u32 = 49;
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// How often the position is saved. After a restart, at most this much work is repeated.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
-/// How often to check whether a round is due. The clock may be changed meanwhile, so one long sleep
-/// would not do.
+/// How often the scrubber checks whether its next round is due. The clock may be changed meanwhile,
+/// so one long sleep would not do.
 const CHECK_EVERY: Duration = Duration::from_secs(600);
-/// The number of failed attempts after which a shard is skipped until the next round.
+/// How often the scrubber retries a failed read before it skips the shard until the next round.
 const TRIES: u32 = 10;
-/// The backoff after a failed attempt.
+/// The backoff after the scrubber has failed to read a page of rows.
 const RETRY_BACKOFF: Duration = Duration::from_secs(2);
 
 /// The content of the scrubber's file.
@@ -190,8 +192,8 @@ impl ScrubHandle {
         *self.progress.borrow()
     }
 
-    /// Runs the current round without pauses, or starts a new one. Returns the progress when the
-    /// round has ended, or after `patience`.
+    /// Makes the scrubber finish its current round through all shards at full speed, or start a new
+    /// one. Returns the progress when the round has ended, or after `patience`.
     pub async fn round(&self, patience: Duration) -> Progress {
         let mut progress = self.progress.clone();
         let before = progress.borrow().rounds;

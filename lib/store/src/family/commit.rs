@@ -32,7 +32,8 @@ pub(crate) struct ProducerState {
     pub(crate) closed: bool,
     /// Whether the producer is closed only until its next message.
     pub(crate) is_suspended: bool,
-    /// Digests of the last batches up to `last`, in order.
+    /// The digests of the producer's most recent batches, in order, up to batch number `last`. They
+    /// tell a repeated batch from a different one with the same number.
     pub(crate) digests: VecDeque<Digest>,
 }
 

@@ -121,8 +121,9 @@ impl RetentionCutoffs {
         self.storage_tier(end).window_end(end)
     }
 
-    /// Moves a time back to a boundary of the rollups that are retained there. A window ends at the
-    /// result or before it if, and only if, its [rollup](Self::window) ends at `time` or before.
+    /// Rounds `time` down to the width of the rollups that are retained at that time: a minute or
+    /// an hour. A time with raw data is unchanged. A window ends at the result or before it if, and
+    /// only if, its [rollup](Self::window) ends at `time` or before.
     pub(crate) fn boundary(self, time: Timestamp) -> Timestamp {
         if time >= self.raw {
             return time;

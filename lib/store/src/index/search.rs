@@ -89,7 +89,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// A matcher with the fields that may carry its label. A series matches by any of them.
+/// A matcher, with the term lookups for each field that may carry its label. A series matches if
+/// its value in any of these fields passes.
 struct Test<'a> {
     matcher: &'a Matcher,
     fields: Vec<Vec<TermLookup>>,

@@ -19,7 +19,7 @@ use crate::family::Damaged;
 
 /// The maximum number of terms in a row.
 pub(super) const MAX_TERMS: usize = 1024;
-/// Size at which a row is complete, in bytes.
+/// The size in bytes at which a term row is full, and the next row begins.
 const ROW_BYTES: usize = 16 << 10;
 
 /// Builds a part from fields, which must be sorted by key.
@@ -146,7 +146,8 @@ impl TermRow {
         })
     }
 
-    /// Calls `take` with each value in the range and the number that stands for its series.
+    /// Calls `take` for each term in `range`, with the term's value and the number that encodes
+    /// which series have it: a single ordinal, or the position of a bitmap.
     pub(super) fn each(
         &self,
         range: &TermRange,

@@ -9,8 +9,8 @@ use crate::family::{DAY, EIGHT_HOURS, HOUR, RetentionCutoffs, Tier, TimePartitio
 /// The kind of data in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Content {
-    /// The deltas of one layout. Without a tier, they have expired, and only the sum of the month
-    /// is left, which counters need.
+    /// Deltas of one bucket layout. If `tier` is `None`, they have expired, and only each group's
+    /// sum over the month is left, which counters need.
     Deltas {
         kind: SeriesKind,
         layout: LayoutId,
@@ -222,7 +222,8 @@ impl Content {
 }
 
 impl SeriesKind {
-    /// The kinds that checkpoints write.
+    /// The kinds of series that a shard receives, and that checkpoints write. Only compaction makes
+    /// the remaining kind, the operation sums.
     pub(crate) const RECEIVED: [SeriesKind; 3] =
         [SeriesKind::Groups, SeriesKind::Series, SeriesKind::Aggregates];
 
@@ -259,7 +260,8 @@ impl Stream {
     pub(crate) const ALL: [Stream; 5] =
         [Stream::Values, Stream::FiveMinutes, Stream::Hours, Stream::Days, Stream::Months];
 
-    /// The intervals whose windows are added up. `None` for the values.
+    /// The interval over which this stream adds up windows, such as an hour. `None` for the stream
+    /// of values, which has no sums.
     pub(crate) fn interval(self) -> Option<TimePartition> {
         match self {
             Stream::Values => None,

@@ -54,12 +54,13 @@ pub(crate) struct RunRows {
 /// The level of a run that was written after its period had ended.
 pub(crate) const FINAL_LEVEL: u8 = u8::MAX;
 
-/// The mean number of windows in an hour from which label sets get sums by days. A sum takes as
-/// much space as about six windows with one span.
+/// The mean number of windows per label set and hour that a run needs in order to get daily sums. A
+/// sum takes as much space as about six windows with one span.
 const WINDOWS_FOR_DAYS: u64 = 16;
-/// The mean number of windows in an hour from which label sets get sums by hours.
+/// The mean number of windows per label set and hour that a run needs in order to get hourly sums.
 const WINDOWS_FOR_HOURS: u64 = 48;
-/// The mean number of windows in an hour from which label sets get sums by five minutes.
+/// The mean number of windows per label set and hour that a run needs in order to get five-minute
+/// sums.
 const WINDOWS_FOR_FIVE_MINUTES: u64 = 192;
 
 impl Run {
@@ -139,8 +140,9 @@ impl Run {
         Stream::ALL.into_iter().filter(|stream| self.stream_bytes[*stream as usize] > 0)
     }
 
-    /// Whether this run, which is being written, should get a stream. The finer streams are written
-    /// first, and `windows` is the number of windows in the stream of values.
+    /// Whether this run, which is being written, should store its data in the resolution `stream`.
+    /// `windows` is the number of windows in the stream of values, which is known since the finer
+    /// streams are written first.
     pub(crate) fn needs(&self, stream: Stream, windows: u64) -> bool {
         let Content::Deltas { kind, tier, .. } = self.content else {
             let has_only_days =

@@ -127,8 +127,8 @@ impl RunList {
         (removed.map(|run| run.bytes()).sum(), runs.is_empty())
     }
 
-    /// Returns the runs for a change in the period that starts at `start`. If that period is
-    /// packed, the list is unpacked first.
+    /// Returns the unpacked runs, so that the caller can change those of the period that starts at
+    /// `start`. If that period is packed, the whole list is unpacked first.
     fn runs_for_change(&mut self, start: Timestamp) -> &mut Vec<Run> {
         if self.old.as_ref().is_some_and(|old| start <= old.last.start) {
             self.recent = self.iter().collect();

@@ -25,7 +25,8 @@ impl<'a> Slice<'a> {
         starts.map(move |start| Slice { run, stream, start })
     }
 
-    /// The fewest slices that have an entry for each group or series of a run.
+    /// The slices of a run's coarsest stream. They are the cheapest way to find every group or
+    /// series of the run.
     pub(crate) fn coarsest(run: &'a Run) -> impl Iterator<Item = Self> {
         let stream = run.streams().next_back().unwrap_or(Stream::Values);
         Slice::within(run, stream, run.extent())

@@ -26,8 +26,8 @@ pub(super) const CHUNK_WINDOWS: usize = 32;
 // The forms of a window, which are written in unary.
 const BY_SPAN: u32 = 0;
 const BY_BUCKET: u32 = 1;
-/// The form by bucket, with weights in place of numbers of spans. It is for windows whose spans
-/// have different weights.
+/// The tag of a window that is encoded by bucket, with each bucket's weighted count in place of its
+/// number of spans. It is for windows whose spans have different weights.
 const WEIGHTS_BY_BUCKET: u32 = 2;
 const NO_BUCKETS: u32 = 3;
 
@@ -107,8 +107,9 @@ impl Header {
         }
     }
 
-    /// The number of lower bits in the Rice code for a window with this many spans. The code is
-    /// shortest with as many as the logarithm of the mean distance.
+    /// The parameter of the Rice code for a window with this many spans: the number of lower bits
+    /// of each distance between the buckets of consecutive spans. The code is shortest if that is
+    /// the logarithm of the mean distance.
     #[inline(always)]
     fn low_bits(self, spans: u32) -> u32 {
         // This is the logarithm of `spread / distances + 1/4`, without a division.

@@ -30,8 +30,9 @@ use self::sums::encode_sums;
 pub(crate) use self::windows::{Window, Windows};
 use super::column;
 
-/// The marker that is written in place of the time unit if several rows end at the same time, as
-/// sums do that would overflow. Gaps are in milliseconds then.
+/// The marker that is written in place of a block's time unit if several rows end at the same time.
+/// That happens if a sum is split because it would overflow. The gaps between rows are then in
+/// milliseconds.
 const IRREGULAR: u64 = 0;
 
 /// How the times and counts of a long block are encoded.
@@ -91,8 +92,9 @@ fn write(windows: &[Window], layout: &Layout, encoding: Encoding, w: &mut Writer
     }
 }
 
-/// Writes the unit of all distances, which mostly is the width of a window, and then the gaps and
-/// the lengths. `column` is a scratch buffer.
+/// Encodes the times of a block's windows: a common unit, which usually is the width of a window,
+/// then the gaps between consecutive ends, and then the length of each sum of windows. `column` is
+/// a scratch buffer.
 fn write_times(windows: &[Window], encoding: Encoding, column: &mut Vec<u64>, w: &mut Writer) {
     let gaps = windows.windows(2).map(|pair| pair[1].end.0.abs_diff(pair[0].end.0));
     let lengths = windows.iter().map(|window| window.end.0.abs_diff(window.first.0));

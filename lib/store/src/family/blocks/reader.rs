@@ -12,8 +12,8 @@ use super::sums::Sums;
 use crate::delete::TimeRange;
 use crate::family::column;
 
-/// The maximum number of rows that a block may claim to have, which is more than a slice can hold.
-/// Each delete adds at most one deleted window for each hour.
+/// The maximum number of rows that the decoder accepts in a block. A valid block has fewer: it has
+/// the windows of one slice, and each delete adds at most one deleted window for each hour.
 const MAX_ROWS: u64 = 1 << 20;
 
 /// The windows of a block that a reader needs, and which of their values.
@@ -23,8 +23,8 @@ pub(crate) struct Wanted<'a> {
     pub(crate) ranges: &'a [TimeRange],
     /// Windows that end at this time or before are passed without their sum and buckets.
     pub(crate) values_after: Timestamp,
-    /// Whether the sum is decoded for windows after `values_after`. Their buckets are always
-    /// decoded, since the sum is computed from them.
+    /// Whether the sum of durations is decoded for windows after `values_after`. Their buckets are
+    /// always decoded, since the sum is computed from them.
     pub(crate) sums: bool,
 }
 
@@ -81,8 +81,8 @@ pub(crate) struct BlockReader {
     lengths: Vec<u64>,
     spans: Vec<u64>,
     weights: Vec<u64>,
-    /// The count of each window. The remainders are decoded into it first, and then spans times
-    /// weight is added.
+    /// The weighted count of each window. It is stored as spans times weight plus a remainder, so
+    /// the remainders are decoded into this buffer first, and the products are then added.
     counts: Vec<u64>,
     delta: Delta,
 }
@@ -215,7 +215,8 @@ impl BlockReader {
 /// A cursor over the chunks of a block's buckets and sums. It skips chunks without a wanted window.
 struct Chunks<'a, 'v> {
     r: &'a mut Reader<'v>,
-    /// The number of chunks in `r` that lie before the decoded windows, from which rows count.
+    /// The number of chunks in `r` that have to be skipped because they lie before the decoded
+    /// windows. Row numbers count from the first decoded window.
     earlier_chunks: usize,
     spans: &'a [u64],
     weights: &'a [u64],

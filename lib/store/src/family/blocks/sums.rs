@@ -23,7 +23,8 @@ use super::bit_stream::{BitReader, BitWriter, PEEK_BITS};
 use super::buckets::CHUNK_WINDOWS;
 use crate::family::column;
 
-/// The marker of the form by offsets. It is written in place of the divisor, which is never zero.
+/// The marker that says that a block's sums of durations are encoded by offsets, not by columns. It
+/// is written in place of the divisor, which is never zero.
 const BY_OFFSETS: u128 = 0;
 
 /// Decodes the sums of a block.
@@ -38,8 +39,9 @@ enum Form<'a> {
         later_chunks: Reader<'a>,
         chunk: BitReader<'a>,
     },
-    /// The least difference from the estimate, and the lower and upper half of what each one has
-    /// above it.
+    /// Each sum is stored as its difference from an estimate. `least` is the smallest difference.
+    /// `low` and `high` have the lower and the upper 64 bits of the amount by which each difference
+    /// exceeds it.
     Columns {
         least: u128,
         low: Vec<u64>,
@@ -131,8 +133,8 @@ impl<'a> Sums<'a> {
         Ok(())
     }
 
-    /// Decodes the sum of the chunk's next window, which has these buckets. `row` is its position
-    /// among the wanted ones.
+    /// Decodes the sum of durations of the chunk's next window, given the window's `buckets`. `row`
+    /// is the window's position among the wanted rows.
     #[inline(always)]
     pub(super) fn read(&mut self, row: usize, buckets: &[(u16, u64)]) -> u128 {
         let quotient = match &mut self.form {
@@ -170,8 +172,10 @@ impl PossibleSums {
         PossibleSums { least, count: distance + 1 }
     }
 
-    /// The number of bits of an offset, which its lower bits tell. It has its highest bit only if
-    /// two offsets share the lower ones, so the code is as short as a truncated binary code.
+    /// The number of bits in which `offset`, the distance of a sum from the least possible one, is
+    /// written. Its lower bits determine this number, so a reader can peek at them first. The
+    /// highest bit is written only if two possible offsets share the lower bits, so the code is as
+    /// short as a truncated binary code.
     #[inline]
     fn width(self, offset: u64) -> u32 {
         let lower_bits = self.count.ilog2();
@@ -197,7 +201,7 @@ fn divided(sum: u128, divisor: u128) -> u128 {
     if divisor == SPAN_WEIGHT.into() { sum / u128::from(SPAN_WEIGHT) } else { sum / divisor }
 }
 
-/// The greatest common divisor. It is fast for the usual one.
+/// The greatest common divisor. It has a fast path for the usual result, the weight of a span.
 fn common_divisor(divisor: u128, sum: u128) -> u128 {
     if divisor == SPAN_WEIGHT.into() && sum.is_multiple_of(SPAN_WEIGHT.into()) {
         return divisor;

@@ -21,8 +21,9 @@ use tributary_model::{NativeHistogram, SampleValue};
 
 use super::{floats, rows};
 
-/// The number of fields at which a segment ends. They take 2 MiB, and are more than a time
-/// partition has if a histogram with 60 buckets is sampled every 15 seconds.
+/// The total number of histogram fields at which a segment is written, and the next one begins. So
+/// many take 2 MiB, and are more than a time partition has if a histogram with 60 buckets is
+/// sampled every 15 seconds.
 const SEGMENT_FIELDS: usize = 1 << 17;
 
 pub(super) fn write<'a>(values: impl Iterator<Item = &'a SampleValue>, w: &mut Writer) {
@@ -52,9 +53,9 @@ pub(super) fn write<'a>(values: impl Iterator<Item = &'a SampleValue>, w: &mut W
     w.raw(&segments.into_bytes());
 }
 
-/// Returns the value of each row, or `None` if it is a float. A histogram that is not wanted is not
-/// built, and comes as a stale marker. `charge` gets the size in bytes of each wanted value, and
-/// ends the read with its error.
+/// Decodes the histograms and exemplars among `row_count` samples. Returns the value of each row,
+/// or `None` if it is a float. A histogram that is not wanted is not built, and comes as a stale
+/// marker. `charge` gets the size in bytes of each wanted value, and ends the read with its error.
 pub(super) fn read(
     r: &mut Reader<'_>,
     row_count: usize,
@@ -98,7 +99,8 @@ pub(super) fn read(
 struct Segment {
     histograms: usize,
     fields: usize,
-    /// For each key, the histograms that have this field, and its values.
+    /// One column for each histogram field, by the field's key: the positions of the histograms
+    /// that have the field, and its value in each.
     columns: BTreeMap<u32, (Vec<usize>, Vec<f64>)>,
 }
 

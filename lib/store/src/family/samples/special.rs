@@ -27,7 +27,8 @@ fn is_special(bits: u64) -> bool {
     !value.is_finite() || bits == (-0.0f64).to_bits()
 }
 
-/// Writes the special values and returns the others.
+/// Writes the special floats among `values` (NaN, the infinities and minus zero) with their row
+/// numbers, and returns the ordinary ones. Each value is given as its bits.
 pub(super) fn write(values: impl Iterator<Item = u64>, w: &mut Writer) -> Vec<f64> {
     let mut rows = Vec::new();
     let mut special = Vec::new();
@@ -62,7 +63,8 @@ impl SpecialValues {
         self.rows.len()
     }
 
-    /// Merges the special values with the others, in the order of rows.
+    /// Puts the special floats back at their rows among the ordinary ones in `others`, and returns
+    /// the bits of all values.
     pub(super) fn merge(self, others: Vec<f64>) -> impl Iterator<Item = u64> {
         let rows = self.rows.len() + others.len();
         let mut special = self.rows.into_iter().zip(self.bits).peekable();

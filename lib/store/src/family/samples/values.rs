@@ -75,7 +75,8 @@ fn decimal_places(values: &[f64]) -> Option<u8> {
     Some(decimal_places as u8)
 }
 
-/// Moves the decimal point to the right by multiplying with `power`, and rounds.
+/// Scales a decimal to an integer by multiplying it with `power`, a power of ten, and rounding. For
+/// example, 1.25 with a `power` of 100 gives 125.
 fn whole(value: f64, power: f64) -> i64 {
     (value * power).round_ties_even() as i64
 }

@@ -25,7 +25,8 @@ pub enum EntryContent {
     Blank,
     /// The replicas of the shard, in the encoding of the `raft` crate.
     Membership(Bytes),
-    /// Encoded commands, or what a state machine other than a shard applies.
+    /// The encoded commands of a shard. In the log of another state machine, these bytes are
+    /// whatever that state machine applies.
     Commands(Bytes),
 }
 
@@ -80,7 +81,8 @@ impl LogEntry {
     }
 }
 
-/// Whether a command has to be alone in its entry.
+/// Whether a command must have a log entry to itself, and cannot share one in a group commit. A
+/// delete must, since the number of its entry separates the data that it hides from later data.
 pub(crate) fn is_alone(command: &ShardCommand) -> bool {
     matches!(
         command,

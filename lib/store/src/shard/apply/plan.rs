@@ -52,7 +52,8 @@ pub(crate) struct StateChange {
     /// `producers`.
     pub(crate) removed_producers: BTreeSet<ProducerId>,
     pub(crate) expired_producers: Option<ExpiredProducers>,
-    /// The epoch of a new evaluator of rules.
+    /// The epoch of the rule evaluator, if a write in this entry has a higher one than the shard
+    /// has seen before.
     pub(crate) evaluator_epoch: Option<u64>,
     /// The new cutoffs of each tenant whose cutoffs moved.
     pub(crate) cutoffs: BTreeMap<Tenant, RetentionCutoffs>,
@@ -69,7 +70,8 @@ pub(crate) struct StateChange {
     pub(crate) samples_too_large: u64,
     /// When the last of the batches with deltas or samples was received.
     pub(crate) received: Option<Timestamp>,
-    /// The size of the batches so far, as [`Limit::INDEXED_BYTES`] counts it.
+    /// The size of the entry's batches that have been planned so far, as [`Limit::INDEXED_BYTES`]
+    /// counts it.
     indexed_bytes: usize,
 }
 

@@ -30,9 +30,11 @@ use crate::shard::model::view::{View, ViewData};
 pub(crate) struct ShardState {
     pub(crate) view: View,
     pub(crate) active_series: ActiveSeriesCache,
-    /// Changes since the last checkpoint began.
+    /// The metadata, such as producers and cutoffs, that has changed since the last checkpoint
+    /// began.
     changed: Changed,
-    /// Changes of the checkpoint in progress, and of earlier ones that failed.
+    /// The changed metadata that the checkpoint in progress writes, including that of earlier
+    /// checkpoints that failed.
     frozen: Changed,
     /// Number of entries that the checkpoint in progress contains.
     frozen_until: u64,
@@ -42,7 +44,8 @@ pub(crate) struct ShardState {
     pub(crate) leader: Leader,
 }
 
-/// The outcome of an entry.
+/// The result of applying a log entry: the responses to its commands, and the numbers of dropped
+/// samples.
 #[derive(Debug)]
 pub(crate) struct Applied {
     /// The response to each command, in order.
@@ -274,7 +277,8 @@ impl ShardState {
         }
     }
 
-    /// Ends a checkpoint that is durable now. `snapshot` contains it.
+    /// Updates the state after a checkpoint has become durable: drops its data from the head, and
+    /// switches queries to `snapshot`, which contains that data.
     pub(crate) fn checkpoint_written(
         &mut self,
         WrittenCheckpoint { row, cleared }: WrittenCheckpoint,

@@ -18,9 +18,9 @@ use crate::family::Day;
 const TENANT_SHARES: usize = 64;
 /// The time without data after which a day other than the current one is evicted.
 const IDLE_TIME: Millis = Millis::from_mins(10);
-/// The interval between two searches for idle days.
+/// The interval at which the cache evicts the days that have had no data for a while.
 const SWEEP_EVERY: Millis = Millis::MINUTE;
-/// The memory of a day without its table, in bytes.
+/// The fixed memory overhead of each cached day of a tenant, besides its hash table, in bytes.
 const DAY_BYTES: usize = 256;
 
 #[derive(Debug, Default)]
@@ -32,13 +32,14 @@ pub(crate) struct ActiveSeriesCache {
     swept_at: Timestamp,
     /// The memory of all tenants' tables for the current day, in bytes.
     current_bytes: usize,
-    /// The memory of the tables for all other days, in bytes.
+    /// The memory of all tenants' hash tables for days other than the current one, in bytes.
     other_bytes: usize,
 }
 
 #[derive(Debug, Default)]
 struct IndexedSeries {
-    /// The lower half of each id, which is a hash of all labels.
+    /// The lower 64 bits of the id of each group or series in the day's index. They are a hash of
+    /// all its labels.
     ids: HashSet<u64>,
     /// When a batch last had data of this day.
     last_used: Timestamp,
@@ -77,7 +78,8 @@ impl ActiveSeriesCache {
         self.tenants.retain(|_, days| !days.is_empty());
     }
 
-    /// Notes that a batch has data of a day.
+    /// Marks a tenant's day as recently used, so that it is not evicted. It is called when a batch
+    /// has data of that day.
     pub(crate) fn touch(&mut self, tenant: &Tenant, day: Day) {
         if let Some(indexed) = self.tenants.get_mut(tenant).and_then(|days| days.get_mut(&day)) {
             indexed.last_used = self.now;
@@ -109,7 +111,8 @@ impl ActiveSeriesCache {
         *bytes += indexed.bytes();
     }
 
-    /// Removes series, so that their next data defines them again.
+    /// Removes groups or series from all cached days, so that they are indexed again with their
+    /// next data.
     pub(crate) fn remove(&mut self, tenant: &Tenant, ids: impl Iterator<Item = u128> + Clone) {
         for indexed in self.tenants.get_mut(tenant).into_iter().flat_map(BTreeMap::values_mut) {
             for id in ids.clone() {

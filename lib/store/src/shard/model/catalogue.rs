@@ -228,8 +228,9 @@ impl Catalogue {
         runs.filter(move |run| !run.extent().intersection(range).is_empty())
     }
 
-    /// The lowest version that operation sums need in order to equal the label sets in a range:
-    /// the last checkpoint that has added to these or deleted from them.
+    /// The last checkpoint that has added data to the tenant's label sets in `range`, or deleted
+    /// data from them. Operation sums with a lower version are stale. It is `u64::MAX` if no
+    /// checkpoint contains one of the deletes yet.
     pub(crate) fn last_change(
         &self,
         tenant: &Tenant,

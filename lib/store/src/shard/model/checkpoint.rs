@@ -28,7 +28,7 @@ pub(crate) struct CheckpointInput {
     pub(crate) ingested: IngestedSamples,
     /// The number of log entries that the checkpoint contains.
     pub(crate) applied: u64,
-    /// The leader that proposed the last of those entries.
+    /// The leader that proposed the last log entry that the checkpoint contains.
     pub(crate) leader: Leader,
 }
 

@@ -34,7 +34,8 @@ pub struct TenantContent {
     /// Whether the tenant has aggregates in this shard. A service has its aggregates in only one of
     /// the shards that have its label sets.
     pub(crate) has_aggregates: bool,
-    /// The metrics of the stored series that have samples after `metrics_from`.
+    /// A Bloom filter with the metric names of the stored series that have samples after
+    /// `metrics_from`.
     pub(crate) metrics: NameFilter,
     pub(crate) metrics_from: Timestamp,
     /// True while `metrics` still lacks the metrics that were on disk when the shard was opened.
@@ -44,7 +45,8 @@ pub struct TenantContent {
     pub(crate) history_changed_by: u64,
 }
 
-/// A Bloom filter of metric names. It is made for a small tenant, which has few of them in a shard.
+/// A Bloom filter of metric names. Its 128 bits are sized for a small tenant, which has few metrics
+/// in a shard.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NameFilter(u128);
 

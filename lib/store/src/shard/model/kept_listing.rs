@@ -7,7 +7,7 @@ use std::sync::Weak;
 use crate::family::Day;
 use crate::listing::Listing;
 
-/// The memory of a text besides its bytes.
+/// The memory overhead of each label name or value in a cached listing, in bytes.
 const TEXT_BYTES: usize = 64;
 
 /// A cached listing of label names or values, with the position up to which it has read each

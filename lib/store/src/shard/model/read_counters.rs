@@ -2,12 +2,12 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What some reads have loaded and decoded.
+/// Statistics of a query's reads: how much they have loaded and decoded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReadCounts {
     /// The number of database rows, which are chunks and rows of the index.
     pub rows: u64,
-    /// The size of the keys and values of those rows.
+    /// The size of the keys and values of the database rows that were read.
     pub bytes: u64,
     /// The size of the deltas, labels and samples that were read from the head.
     pub head_bytes: u64,

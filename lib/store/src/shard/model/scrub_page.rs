@@ -4,7 +4,8 @@ use tributary_disk::ColumnFamilyId;
 
 use crate::family;
 
-/// The position at which the next page begins.
+/// The scrubber's position in a shard: the column family and the key at which the next page of rows
+/// begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ScrubCursor {
     pub(crate) family: ColumnFamilyId,

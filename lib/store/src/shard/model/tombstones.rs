@@ -39,10 +39,12 @@ pub(crate) struct TombstoneSet {
     matching: Vec<usize>,
 }
 
-/// When data was written, compared with a delete.
+/// Says when data was written, in a form that tells whether that was before or after a delete. A
+/// delete hides only earlier data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WriteVersion {
-    /// The data is in the head: it was applied with this number of entries.
+    /// The data is in the head. The value is the number of log entries that had been applied up to
+    /// and including it.
     Entry(u64),
     /// The data is in a run of this version.
     Run(u64),
@@ -190,7 +192,8 @@ impl SeriesTombstones<'_> {
         })
     }
 
-    /// Removes the exemplars of deleted minutes, as there is one for each minute.
+    /// Removes the exemplars whose minute lies in a range that was deleted after they were written.
+    /// A group has one exemplar for each minute.
     pub(crate) fn hide_exemplars(&self, version: WriteVersion, exemplars: &mut Exemplars) {
         for tombstone in self.tombstones.iter().filter(|tombstone| tombstone.applies_to(version)) {
             exemplars.retain(|minute| !tombstone.delete.range.contains(minute));
@@ -250,7 +253,8 @@ impl Tombstone {
         !self.is_expired_series && self.delete.range.to <= expired_to
     }
 
-    /// Whether the series has expired and no run contains its data any more.
+    /// Whether this is a tombstone of expired series that is no longer needed, because no run
+    /// contains their data any more. `cleared` is the log entry of the last purged tombstone.
     pub(crate) fn is_done(&self, cleared: u64) -> bool {
         self.is_expired_series && self.commit.is_some() && self.at <= cleared
     }
@@ -274,8 +278,9 @@ impl Tombstone {
         });
     }
 
-    /// The time from which a hidden window counts: the start of its hour, but not before the
-    /// deleted range. A window that is downsampled already keeps its end.
+    /// The end to which a deleted window is moved, and from which counters include it: just after
+    /// the start of its hour, or of the deleted range if that is later. A window that is
+    /// downsampled already keeps its end.
     fn silent_end(&self, end: WindowEnd) -> WindowEnd {
         if self.cutoffs.tier(end) != Some(Tier::Raw) {
             return end;

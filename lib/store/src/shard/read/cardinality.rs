@@ -41,7 +41,7 @@ pub struct FieldValues {
     pub name: String,
     /// Number of different values.
     pub values: u64,
-    /// The values that most groups or series have, each with their number.
+    /// The most frequent values, each with the number of groups or series that have it.
     pub largest: Vec<(String, u64)>,
 }
 
@@ -105,8 +105,8 @@ impl View {
         off_runtime(read).map_err(|damage| self.damaged(family::RECENT, &key, damage))
     }
 
-    /// Builds the index of a day without some groups or series, since a delete leaves it as it is.
-    /// Returns `None` if nothing remains.
+    /// Builds the index rows of a day in memory, without the `deleted` groups or series. The stored
+    /// index still has them, since a delete does not change it. Returns `None` if nothing remains.
     async fn index_without(
         &self,
         tenant: &Tenant,

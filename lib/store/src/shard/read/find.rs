@@ -30,8 +30,9 @@ use crate::shard::model::view::View;
 
 /// Number of index parts that are searched together.
 pub(super) const PARTS_PER_READ: usize = 32;
-/// The number of series of a service or a metric in an index part up to which the other matchers
-/// are not looked up there. Testing the labels of so few series takes less time.
+/// If the matcher on the service or the metric name leaves at most this many series in an index
+/// part, the other matchers are not looked up there. Testing the labels of so few series takes less
+/// time.
 const MAX_UNFILTERED: u64 = 16;
 /// The maximum number of named services for which a search works out the shards that have them.
 /// More services have groups in nearly all shards.
@@ -51,7 +52,8 @@ pub(super) struct Wanted<'a> {
 struct IndexSearch<'a, C> {
     wanted: Wanted<'a>,
     matchers: &'a [&'a Matcher],
-    /// The label whose value mostly leaves few series in a shard, so that it is looked up first.
+    /// The label that is looked up first, since one value of it usually leaves few series in a
+    /// shard. It is the service or the metric name.
     main_label: &'a str,
     /// A predicate that says whether a field of the index may carry the label of a matcher.
     carries: C,
@@ -67,9 +69,11 @@ impl<F: FnMut(u128, &[u8]) -> Result<bool, DecodeError> + Send> Take for F {}
 /// The groups and series that match a delete request, as found in an earlier view of the shard.
 pub(crate) struct DeleteCandidates {
     found: DeleteCommand,
-    /// The shard's folder in that view.
+    /// The shard's folder at the time of the search. If it differs later, the shard's data has been
+    /// replaced, and the candidates are useless.
     dir: Arc<str>,
-    /// The last checkpoint from which that view had an index part of the tenant.
+    /// The last checkpoint that had written a part of the tenant's index at the time of the search.
+    /// Only later parts have to be searched again.
     last_checkpoint: u64,
 }
 

@@ -108,7 +108,8 @@ struct HistoryBuilder<'a> {
 
 struct LayoutBuilder {
     id: LayoutId,
-    /// The classic bucket of each fine one, if buckets are read.
+    /// For each fine bucket, the index of the classic `le` bucket that it is added to. `None` if no
+    /// buckets are read.
     classic: Option<Vec<u16>>,
     history: LayoutHistory,
 }
@@ -176,7 +177,8 @@ impl HistoryBuilder<'_> {
         &mut self.layouts[at]
     }
 
-    /// Counts a window, and returns whether it may be added.
+    /// Counts a window, and returns whether it may be added. That is false once a history has been
+    /// found to exceed its size limit.
     #[inline]
     fn admit_window(&mut self) -> bool {
         self.windows += 1;
@@ -210,7 +212,8 @@ impl LayoutHistory {
     }
 }
 
-/// Returns the function from a fine bucket to the column of its classic one.
+/// Returns a function that maps a fine bucket to the column of the classic `le` bucket that
+/// contains it.
 fn column_mapping(classic: &[u16]) -> impl Fn(u16) -> usize {
     move |fine| usize::from(classic[usize::from(fine)])
 }

@@ -27,7 +27,7 @@ const MIN_DAYS: i64 = 3;
 /// once for each range, and once for each gap between two.
 const MAX_RANGES: usize = 8;
 
-/// The width of the widest windows.
+/// The width of the coarsest windows, which are the hourly rollups.
 const WIDEST_WINDOW: Millis = Millis::HOUR;
 
 /// The precision with which a query needs to know the times of windows.
@@ -116,8 +116,9 @@ impl View {
         ranges
     }
 
-    /// The times of the windows that give samples across either end of a delete. Which of these
-    /// samples are left depends on the label set.
+    /// The time ranges around the start and the end of each delete, for which operation sums cannot
+    /// be used. Windows there give samples both inside and outside the deleted range, and which of
+    /// these samples are left depends on the label set.
     fn near_deletes(&self, tenant: &Tenant, idle: Millis) -> Vec<TimeRange> {
         let around = |time: Timestamp| TimeRange {
             from: time.saturating_sub(idle.max(WIDEST_WINDOW)),

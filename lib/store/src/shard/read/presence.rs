@@ -36,8 +36,9 @@ impl View {
         Ok(ids.iter().zip(have_data).filter(|(_, has_data)| !has_data).map(|(id, _)| *id).collect())
     }
 
-    /// Reads some groups of the expired months, from an id on. Returns those that have no retained
-    /// data, and the id with which the next page begins; `None` at the end.
+    /// Does one step of the search for groups to expire: reads a page of the groups that had data
+    /// in expired months, starting at `first_id`. Returns those that have no retained data, and the
+    /// id with which the next page begins; `None` at the end.
     pub(crate) async fn expired_page(
         &self,
         tenant: &Tenant,

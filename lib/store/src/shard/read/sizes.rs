@@ -16,7 +16,8 @@ use crate::shard::model::view::View;
 pub struct DayBytes {
     pub raw: u64,
     pub minutes: u64,
-    /// The sums by the hour, and all else that stays for as long as the day has span metrics.
+    /// The size of the hourly sums, and of all other data that is kept for as long as the day has
+    /// span metrics.
     pub hours: u64,
     pub exemplars: u64,
     pub samples: u64,
@@ -101,7 +102,8 @@ fn unsummed_hours_bytes(run: &Run) -> u64 {
 }
 
 impl DayBytes {
-    /// Adds a share of a run's bytes.
+    /// Adds the fraction `share` of a run's bytes to this day, each stream to the field that counts
+    /// it.
     fn add_run(&mut self, run: &Run, share: f64) {
         for stream in run.streams() {
             let bytes = run.stream_bytes[stream as usize];
@@ -112,8 +114,8 @@ impl DayBytes {
         }
     }
 
-    /// The field that counts a stream of a run. Sums by the hour stand for the hourly rollups that
-    /// will be made from the run.
+    /// Returns the field of this struct to which the bytes of a run's stream are added. Hourly sums
+    /// count as the hourly rollups that will be made from the run.
     fn field_for(&mut self, run: &Run, stream: Stream) -> &mut u64 {
         match run.content {
             Content::Samples | Content::Index(SeriesKind::Series) => &mut self.samples,

@@ -28,7 +28,7 @@ const TEST_WRITE: &[u8] = &[0; 64 << 10];
 pub(crate) struct Database {
     disk: Arc<dyn Disk>,
     dir: Arc<str>,
-    /// `None` while the database is closed.
+    /// The open RocksDB column families. `None` while the database is closed.
     families: Option<Arc<dyn ColumnFamilies>>,
     has_failed: bool,
     /// Number of writes and flushes that failed because the disk was full, since the last

@@ -33,7 +33,8 @@ pub(crate) struct ClosedShard {
     failure: Option<ShardFailure>,
     /// The path of the shard's folder. Views that queries still hold share it.
     dir: Arc<str>,
-    /// When to try again. `None` if another attempt would change nothing.
+    /// When to try again to open the shard, or to delete the old folders of an absent one. `None`
+    /// if another attempt would change nothing.
     retry: Option<Instant>,
 }
 
@@ -42,7 +43,8 @@ pub(crate) struct Reopened {
     pub(crate) context: Context,
     pub(crate) storage: ShardStorage,
     pub(crate) opened: OpenShard,
-    /// The channel to the caller that had the data replaced, if there is one.
+    /// The reply channel of the request that replaced the shard's data, if that is why the shard is
+    /// open again.
     pub(crate) waiter: Option<ReplaceReply>,
 }
 

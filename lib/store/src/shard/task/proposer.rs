@@ -32,8 +32,8 @@ use crate::shard::task::request::{
     NOT_HERE, Proposal, ProposerRequest, ShardRequest, payload_bytes,
 };
 
-/// The maximum number of searches for expired series, which are repeated when other nodes' entries
-/// come between a search and its command.
+/// The maximum number of attempts to expire groups without retained data. An attempt is repeated if
+/// another node's log entry comes between its search and its command.
 const EXPIRE_ATTEMPTS: usize = 8;
 
 /// The interface to consensus (Raft), which puts entries into the logs of shards in an order on
@@ -100,11 +100,11 @@ const ENTRY_BYTES: usize = 512 << 10;
 const NO_DISK_SPACE: &str = "most disks that hold it are nearly full: enlarge them, add cores, delete data or shorten the retention";
 /// The maximum number of commands in an entry.
 const ENTRY_COMMANDS: usize = 256;
-/// How many times shorter a batch waits for other commands than a watermark does. An edge that
-/// flushes every second has to get ahead of its backlog.
+/// A batch waits for other commands to share its log entry only for the watermark delay divided by
+/// this number. An edge that flushes every second has to get ahead of its backlog.
 const BATCH_DELAY_DIVISOR: u32 = 4;
-/// The delay after its watermark from which a batch counts as part of a backlog. Such a batch does
-/// not wait for other commands.
+/// A batch that is received more than this long after its watermark counts as part of a backlog. It
+/// is proposed at once, without waiting for other commands.
 const BACKLOG_AGE: Millis = Millis::from_secs(30);
 /// The minimum time between two warnings that commands are rejected. Edges propose them again every
 /// few seconds.
@@ -268,9 +268,9 @@ impl Proposer {
         self.propose_one(ShardCommand::from(delete).into()).await
     }
 
-    /// Searches again for groups without retained data, since some may have got new data after the
-    /// caller's search. It does so several times if other nodes propose entries meanwhile. What
-    /// remains expires in the next round.
+    /// Expires those of `groups` that have no retained data. It checks them again, since some may
+    /// have got new data after the caller's search, and retries several times if other nodes
+    /// propose entries meanwhile. Groups that remain expire in the next round.
     async fn expire_series(&mut self, tenant: Tenant, groups: Vec<GroupId>) -> CommandResponse {
         for _ in 0..EXPIRE_ATTEMPTS {
             if self.try_to_expire(&tenant, &groups).await? {

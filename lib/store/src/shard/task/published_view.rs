@@ -17,7 +17,7 @@ pub(crate) type PublishedView = Option<Result<View, ShardFailure>>;
 pub struct ShardFailure {
     pub shard: ShardId,
     pub error: DiskError,
-    /// The entry that the shard cannot apply, if that is the reason.
+    /// The log entry that the shard cannot apply, if that is why it has failed.
     pub stopped_at: Option<EntryId>,
 }
 

@@ -34,9 +34,9 @@ pub(crate) struct Proposal {
 
 pub(crate) enum ShardRequest {
     Apply(ApplyRequest),
-    /// A checkpoint is due, since the log has no free space.
+    /// Asks for a checkpoint, since the log has no free space.
     LogIsFull,
-    /// The shard fails, since entries that it has not applied cannot be read.
+    /// Makes the shard fail, since log entries that it has not applied cannot be read.
     LogIsDamaged(String),
     Checkpoint(oneshot::Sender<Result<(), ProposeError>>),
     /// A request that gets its reply once no step of compaction is due.
@@ -44,7 +44,7 @@ pub(crate) enum ShardRequest {
     Scrub(ScrubCursor, ScrubReply),
     Export(ExportRequest),
     Replace(ReplaceShard),
-    /// The shard deletes its data, since other nodes hold all its replicas now.
+    /// Tells the shard to delete its data, since other nodes hold all its replicas now.
     Discard,
 }
 

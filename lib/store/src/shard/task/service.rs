@@ -62,7 +62,8 @@ pub(crate) struct ShardService {
     pub(crate) writer: WriterSlot,
     /// The log position of the last checkpoint.
     pub(crate) checkpoint: LogPosition,
-    /// Number of groups of entries that were applied since the last checkpoint began.
+    /// The number of times since the last checkpoint began that the shard has applied one or more
+    /// log entries together.
     pub(crate) commits: u32,
     /// When the last checkpoint began, or else when the shard was opened.
     pub(crate) head_began: Instant,
@@ -81,11 +82,13 @@ pub(crate) struct ShardService {
     pub(crate) next_waiting: Vec<CheckpointWaiter>,
     /// Callers that wait until no step of compaction is due.
     pub(crate) awaiting_compaction: Vec<oneshot::Sender<()>>,
-    /// The next page to check for damage.
+    /// The scrubber's pending request: the next page of rows to check for damage, and the channel
+    /// for the reply.
     pub(crate) scrub: Option<(ScrubCursor, ScrubReply)>,
-    /// The size of this head as it is included in the store's metrics.
+    /// The size of the head that was last added to the store's gauge, which adds up all shards.
     counted_bytes: u64,
-    /// The size of the shard's cache of active series as it is included in the store's metrics.
+    /// The size of the cache of active series that was last added to the store's gauge, which adds
+    /// up all shards.
     counted_series_bytes: u64,
     /// The catalogue whose runs are included in the store's metrics.
     counted_runs: Arc<Catalogue>,

@@ -35,7 +35,8 @@ pub(crate) struct ShardStorage {
     /// True if an attempt to switch folders has failed, so that it is unknown which folder the next
     /// start would use. Until this is settled, nothing may be acknowledged.
     is_uncertain: bool,
-    /// Whether the shard starts empty if it has no folder. Otherwise it is absent then.
+    /// Whether a shard that has no folder is created empty. If false, such a shard is absent from
+    /// this node.
     pub(crate) may_create: bool,
     old: Vec<OldFolder>,
     /// When the files of an interrupted import are to be deleted, if there are any.
@@ -150,7 +151,9 @@ impl ShardStorage {
         !self.old.is_empty() || self.partial_expires.is_some()
     }
 
-    /// Writes the new data completely into an unused folder and stream.
+    /// Writes the data that is to replace the shard's, which is an import or nothing, into the
+    /// unused folder and log stream of `next`, and opens it. It does not become the current data
+    /// yet.
     async fn write_new(
         &mut self,
         next: Place,

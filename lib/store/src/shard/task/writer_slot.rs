@@ -38,7 +38,8 @@ pub(crate) enum CheckpointWaiter {
 
 /// The backoff after the first failed checkpoint.
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
-/// The backoff after the first attempt to open a database again that a query still uses.
+/// The initial backoff between attempts to reopen the database while a query still uses the old
+/// one.
 pub(crate) const REOPEN_BACKOFF: Duration = Duration::from_millis(20);
 /// The maximum backoff, after repeated failures. Each attempt encodes the whole head before it
 /// fails.

@@ -25,8 +25,9 @@ use crate::shard::task::service::ShardService;
 use crate::shard::task::writer_slot::{CheckpointWaiter, RETRY_BACKOFF, WriterResult, WriterSlot};
 use crate::shard::writer::Writer;
 
-/// Number of commits after which a checkpoint is due, however small the head is: four hours of
-/// windows. Fewer and larger runs take less space and less compaction.
+/// The number of commits (log entries that were applied together) after which a checkpoint is due,
+/// however small the head is. With one commit every 10 s, that is four hours. Fewer and larger runs
+/// take less space and less compaction.
 const MAX_HEAD_COMMITS: u32 = 1440;
 
 /// The number of index entries in the head from which a checkpoint is due after [`PENDING_TIME`].

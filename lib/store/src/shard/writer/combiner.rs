@@ -16,7 +16,7 @@ use crate::shard::model::tombstones::{SeriesTombstones, TombstoneSet, WriteVersi
 /// several parts. That takes several large histograms or about twenty floats a second.
 const MAX_PART_BYTES: u64 = 16 << 20;
 
-/// An entry of an input, with its slice.
+/// An encoded entry from one of the input runs of a merge, with the slice that it was read from.
 type Input<'a> = (Slice<'a>, &'a [u8]);
 
 /// Combines the entries that the inputs of a merge have for one group or series into a single
@@ -58,8 +58,9 @@ impl<'a> Combiner<'a> {
         }
     }
 
-    /// Returns the entry for a stream of `output`, which is empty if all data was deleted. It widens
-    /// the times of `output` if windows move.
+    /// Merges the `inputs` of one group or series into its entry for a stream of the run `output`.
+    /// The entry is empty if all data was deleted. If windows move to other times, it widens the
+    /// time bounds of `output` to include them.
     pub(super) fn combine<'e>(
         &'e mut self,
         id: u128,

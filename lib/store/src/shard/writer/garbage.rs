@@ -38,8 +38,8 @@ pub(super) struct Garbage {
     /// Deleted ranges that still take disk space, each with the time for the next attempt. The
     /// earliest is last.
     unreclaimed: Vec<(Instant, DeletedRange)>,
-    /// A range of the family `recent` in which deleted rows take disk space. It grows until there
-    /// is no other work.
+    /// A key range of the column family `recent` in which deleted rows still take disk space. It is
+    /// widened for further runs, and its space is freed when there is no other work.
     recent_range: Option<KeyRange>,
 }
 
@@ -67,8 +67,9 @@ impl Garbage {
         batch.delete(family::COMMIT, StateRow::run_key(rows.number));
     }
 
-    /// Notes a run that a batch has [retired](Self::retire). In the family `recent`, RocksDB frees
-    /// the space by itself when more rows follow, unless `is_reclaimed` asks for it now.
+    /// Registers a run for garbage collection, after a write batch has [retired](Self::retire) it.
+    /// In the column family `recent`, RocksDB frees the space by itself when more rows follow,
+    /// unless `is_reclaimed` asks to free it now.
     pub(super) fn add_retired(&mut self, run: &Run, is_reclaimed: bool) {
         let rows = run.rows();
         if rows.is_archived {
@@ -85,7 +86,8 @@ impl Garbage {
         }
     }
 
-    /// Notes a run that will not be finished.
+    /// Registers the rows of a partly written run, which will not be finished, for garbage
+    /// collection.
     pub(super) fn add_unfinished(&mut self, rows: RunRows) {
         self.undeleted.push(rows);
         self.undeleted_bytes = u64::MAX;
@@ -138,7 +140,8 @@ impl Garbage {
         }
     }
 
-    /// Deletes the runs with the highest numbers as one range, as far as no living run lies between.
+    /// Deletes the garbage run with the highest number, and the garbage runs before it, with one
+    /// range delete. The range stops at the first run that is still in use.
     async fn delete_neighbours(
         &mut self,
         database: &mut Database,

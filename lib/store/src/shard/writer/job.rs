@@ -21,7 +21,7 @@ pub(super) struct SumsJob {
     pub(super) tenant: Tenant,
     /// The parts of the day's index of label sets. There is at least one.
     pub(super) index: Vec<Run>,
-    /// The runs that have the deltas of these label sets.
+    /// The runs with the deltas of the day's label sets, which the job adds up.
     pub(super) inputs: Vec<Run>,
 }
 

@@ -35,9 +35,10 @@ pub(super) struct Merge {
     output: RunBuilder,
     /// The stream and the start of the slice that is being written. `None` at the end.
     slice: Option<(Stream, Timestamp)>,
-    /// The id with which the current slice continues.
+    /// The id of the group or series at which the merge continues in the current slice.
     next_id: u128,
-    /// The number of windows in the values of the output.
+    /// The number of windows written to the output's stream of values so far. It decides which
+    /// streams of sums the output gets.
     windows: u64,
 }
 

@@ -82,10 +82,11 @@ pub(crate) struct Writer {
     /// The planned jobs that have not begun yet.
     jobs: VecDeque<Job>,
     garbage: Garbage,
-    /// The bytes that compaction has to read before the next checkpoint, while it has work.
+    /// The compaction debt: the number of bytes that compaction still has to read before the next
+    /// checkpoint may begin. It is ignored while compaction has no work.
     debt_bytes: u64,
-    /// The first run of each job that failed, with the time until which it is skipped so that
-    /// others can run.
+    /// The compaction jobs that have failed, by the number of their first run. Each has the time
+    /// until which it is skipped, so that other jobs can run.
     postponed: BTreeMap<u64, Instant>,
 }
 
@@ -99,9 +100,9 @@ pub(crate) struct WriterCounts {
 /// How long a failed job is skipped. The first checkpoint after that plans it again.
 const POSTPONED_TIME: Duration = Duration::from_secs(30 * 60);
 
-/// The number of bytes that compaction has to read for each byte of a checkpoint before the next
-/// checkpoint, unless it has nothing left to do. That is more than it needs on average, so a
-/// backfill cannot outrun it.
+/// The compaction debt for each byte that a checkpoint writes: compaction has to read this many
+/// bytes before the next checkpoint, unless it has nothing left to do. That is more than it needs
+/// on average, so a backfill cannot outrun it.
 const DEBT_FACTOR: u64 = 6;
 
 /// The minimum number of bytes by which each step reduces the debt of compaction, so that many tiny

@@ -28,13 +28,14 @@ use crate::shard::model::index_part::rows_of_definitions;
 /// The operation sums that a day needs, as derived from its index of label sets.
 #[derive(Default)]
 struct Operations {
-    /// The id of the sum to which each label set adds.
+    /// For the id of each label set, the id of the operation sum that it is added to.
     sum_ids: BTreeMap<u128, u128>,
-    /// The encoded group of each sum.
+    /// For the id of each operation sum, its encoded `Group`.
     groups: BTreeMap<u128, Vec<u8>>,
 }
 
-/// For the id of each sum, an entry with the daily sum of each of its label sets.
+/// The addends of each operation sum, by its id: one encoded entry for each of its label sets, with
+/// that label set's sum over the day.
 type Terms = BTreeMap<u128, Vec<Vec<u8>>>;
 
 impl Writer {
@@ -84,7 +85,8 @@ impl Writer {
         Ok(operations)
     }
 
-    /// Adds up the windows that each label set has in one layout.
+    /// Reads the addends of a day's operation sums in one layout: each label set's sum over the
+    /// day, without deleted windows.
     async fn read_terms(
         &mut self,
         job: &SumsJob,

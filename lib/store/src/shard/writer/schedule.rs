@@ -43,15 +43,16 @@ const MIN_FINAL_DELAY: Millis = Millis::from_mins(10);
 /// The time over which shards and replicas spread their final merges.
 const FINAL_SPREAD: Millis = Millis::from_hours(2);
 
-/// The number of checkpoints without new data for a period after which its runs are made final, if
-/// more data may still be added to it.
+/// The number of checkpoints that must pass without new data for an ended period before its runs
+/// are merged into a final run. This wait applies only to periods that may still get more data.
 const QUIET_CHECKPOINTS: u64 = 2;
 
-/// The maximum ratio between the size of a final run and that of the later runs of its period at
-/// which it is merged with them.
+/// A final run is merged with the runs of late data in its period once it is at most this many
+/// times as large as they are together. So a little late data does not rewrite a large run.
 const MAX_SIZE_RATIO: u64 = 4;
 
-/// The number of daily index parts that a month's index must lack before it is made again.
+/// The number of daily index parts that must be missing from a month's index of aggregates before
+/// compaction builds or rebuilds that index.
 const MIN_PARTS_FOR_MONTH: usize = 4;
 
 /// The planner of compaction, which derives the due jobs from the catalogue.
@@ -107,8 +108,10 @@ impl<'a> Schedule<'a> {
         kinds.into_iter().map(allowed).find(|jobs| !jobs.is_empty()).unwrap_or_default()
     }
 
-    /// Returns the log entry up to which all deletes are purged, and the purges for the first later
-    /// delete that has allowed ones. `cleared` is an earlier result.
+    /// Plans the jobs that rewrite runs without their deleted data (purges). Returns the log entry
+    /// up to which all deletes have been purged, and the jobs for the oldest remaining delete that
+    /// has any which `is_allowed` accepts. `cleared` is the log entry that an earlier call
+    /// returned.
     pub(super) fn purges(
         self,
         deletes: &TombstoneSet,
@@ -155,7 +158,8 @@ impl<'a> Schedule<'a> {
         Some(Job::Drop(tenant.clone(), expired.take(MAX_INPUTS).collect()))
     }
 
-    /// Moves expired deltas to the tier that retains them, one day at a time.
+    /// Plans the jobs that downsample deltas which are too old for their tier into the coarser tier
+    /// that retains them. Each job has the runs of one day.
     fn downsample(self, tenant: &'a Tenant, runs: &'a [Run]) -> impl Iterator<Item = Job> {
         let cutoffs = self.tenant_cutoffs(tenant);
         let days = self.expired(tenant, runs).chunk_by(|run, next| run.day() == next.day());
@@ -169,7 +173,8 @@ impl<'a> Schedule<'a> {
         })
     }
 
-    /// Merges the runs of a period that has ended.
+    /// Plans the job that merges the runs of one period into a final run. Returns `None` if the
+    /// period has not ended, or no merge is due.
     fn finish(self, tenant: &Tenant, runs: &[Run]) -> Option<Job> {
         let last = runs.last()?;
         let ended = match last.content {
@@ -194,8 +199,8 @@ impl<'a> Schedule<'a> {
         Some(merge(tenant, &runs[first..], last.content, FINAL_LEVEL))
     }
 
-    /// Adds up the aggregates of each day whose runs are final, and drops sums that late data has
-    /// overtaken.
+    /// Plans the jobs that make the daily sums of aggregates, for each day whose runs are final.
+    /// Also plans to drop daily sums that are stale, as they are after late data.
     fn sum_days(self, tenant: &'a Tenant, runs: &'a [Run]) -> impl Iterator<Item = Job> {
         let cutoffs = self.tenant_cutoffs(tenant);
         let days = runs.chunk_by(|run, next| run.day() == next.day());
@@ -223,7 +228,8 @@ impl<'a> Schedule<'a> {
         })
     }
 
-    /// Copies the index of the aggregates of each month that has ended.
+    /// Plans the jobs that merge the daily index parts of aggregates into one index for each month
+    /// that has ended. The daily parts stay.
     fn index_months(self, tenant: &'a Tenant) -> impl Iterator<Item = Job> {
         let content = Content::MonthIndex(SeriesKind::Aggregates);
         let days = self.catalogue.runs(tenant, Content::Index(SeriesKind::Aggregates));
@@ -322,7 +328,8 @@ impl<'a> Schedule<'a> {
         vec![merge(tenant, &inputs, content, FINAL_LEVEL)]
     }
 
-    /// Adds up the label sets of a day whose runs are final. `index` has the day's index parts.
+    /// Plans the job that makes the operation sums of a day, once the day has ended and its runs
+    /// are final. `index` has the day's index parts.
     fn sum_day(self, tenant: &Tenant, index: &[Run]) -> Option<Job> {
         let day = index[0].period();
         let inputs: Vec<_> = self.catalogue.label_set_runs(tenant, day).cloned().collect();
@@ -334,7 +341,8 @@ impl<'a> Schedule<'a> {
     }
 }
 
-/// Merges consecutive runs of one level, once there are enough.
+/// Plans a job that merges consecutive runs of one level into a run of the next level. Returns
+/// `None` if no level has enough runs.
 fn merge_level(tenant: &Tenant, runs: &[Run]) -> Option<Job> {
     let is_due = |runs: &&[Run]| match runs[0].level {
         0 => runs.len() >= FIRST_FAN_IN,

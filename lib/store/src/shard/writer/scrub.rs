@@ -8,11 +8,12 @@ use crate::family::{ARCHIVE, after_key, check_envelope};
 use crate::shard::model::error::ShardError;
 use crate::shard::model::scrub_page::{ScrubCursor, ScrubPage};
 
-/// Number of rows in a page.
+/// The number of rows whose checksums one step of scrubbing verifies.
 const PAGE_ROWS: usize = 64;
 
 impl Writer {
-    /// Checks one page of a family. The log is read elsewhere.
+    /// Verifies the checksums of one page of rows in a column family. The shard's log is scrubbed
+    /// elsewhere.
     pub(crate) async fn scrub(&mut self, cursor: ScrubCursor) -> Result<ScrubPage, ShardError> {
         let ScrubCursor { family, from } = cursor;
         let snapshot = self.database.snapshot();

@@ -44,8 +44,8 @@ pub(crate) struct TenantBatch {
     pub(crate) conflicts: u64,
     pub(crate) pending_index: PendingIndex,
     pub(crate) ingested: SamplesByDay,
-    /// The memory that a checkpoint needs for the largest group. Decoded, a bucket takes up to 16
-    /// times as many bytes.
+    /// An estimate of the memory that a checkpoint needs to decode the deltas of the largest group,
+    /// in bytes. A bucket takes up to 16 times as many bytes decoded as encoded.
     decoded_bytes: usize,
 }
 
@@ -78,8 +78,9 @@ pub(crate) struct LayoutBatch {
 
 /// Approximate memory of a map entry, in bytes, without what it points to.
 const NODE_BYTES: usize = 64;
-/// The bytes that each day of a tenant counts towards [`Limit::INDEXED_BYTES`], since the day gets
-/// a part of the index. All days since 1970 still fit.
+/// The bytes that a batch is charged against [`Limit::INDEXED_BYTES`] for each day on which a
+/// tenant has data in it, since each such day gets an index part. A batch with all days since 1970
+/// still fits.
 const DAY_BYTES: usize = 2 << 10;
 
 impl HeadBatch {
@@ -257,8 +258,9 @@ impl HeadBatch {
     }
 }
 
-/// Returns the days of a group's deltas (mostly one), and the number of its windows. Adds `samples`
-/// to `ingested` for each window, and widens the ends of `layout_batch` to include it.
+/// Returns the days of a group's deltas (usually one), and the number of its windows. For each
+/// window, it adds `samples` to `ingested`, and widens the time bounds of `layout_batch` to include
+/// the window.
 fn count_windows(
     deltas: Deltas<'_>,
     samples: u64,

@@ -37,7 +37,8 @@ pub(crate) struct HeadData<Id, Data> {
     pub(crate) data: Data,
 }
 
-/// Number of batches above which neighbours are merged.
+/// The number of batches in the head above which neighbouring batches are merged, since a query has
+/// to look into each one.
 const FEW_BATCHES: usize = 8;
 
 impl Head {

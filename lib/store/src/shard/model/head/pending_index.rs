@@ -47,7 +47,8 @@ struct PackedEntry {
     end: u32,
 }
 
-/// One entry: a group or series, a day, and its definition.
+/// An index entry that no checkpoint has written yet: a group or series, a day on which it has
+/// data, and its encoded labels.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IndexEntry<'a> {
     pub(crate) series_ref: SeriesRef,

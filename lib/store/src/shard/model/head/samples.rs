@@ -31,8 +31,8 @@ pub(crate) struct HeadPoints<'a> {
 
 /// The time and the float bits from which the first sample of a series is encoded as a difference.
 const ORIGIN: (i64, u64) = (0, 0);
-/// The marker that is written in place of the shift if the bytes of a histogram or an exemplar
-/// follow.
+/// The marker of a sample that is a histogram or an exemplar, whose bytes follow. For a float, this
+/// byte is the number of trailing zeros in its XOR with the previous float.
 const COMPOSITE: u8 = u8::MAX;
 
 impl SampleBatch {
@@ -100,8 +100,9 @@ impl SampleBatch {
         size_of_val(&self.series[..]) + size_of_val(&self.ends[..]) + self.points.len()
     }
 
-    /// Adds a series from two lists of encoded samples, and returns the number of conflicts. Mostly
-    /// the second list just continues the first. Then only its first sample is encoded anew.
+    /// Adds a series by joining two lists of its encoded samples. Returns the number of samples
+    /// that were dropped because their time already had another value. Usually `later` just
+    /// continues `earlier`, and then only its first sample is encoded anew.
     fn push_joined(&mut self, id: SeriesId, earlier: &[u8], later: &[u8]) -> u64 {
         let mut after = HeadPoints::new(later);
         if let Some(first @ (_, SampleValue::Float(_))) = after.next() {

@@ -17,7 +17,8 @@ use crate::shard::read::windows::{WindowRequest, WindowVisitor};
 
 /// The length of the first time slice in which [`ListedDeletes::with_data`] looks for data.
 const FIRST_SLICE: Millis = Millis::from_mins(10);
-/// The factor by which each further time slice is longer than the one before.
+/// The factor by which each time slice is longer than the one before, as a listing searches
+/// backwards for data that no delete hides.
 const SLICE_GROWTH: i64 = 16;
 
 /// The deletes that match groups or series of the listed kind in a shard.
@@ -26,7 +27,8 @@ pub(super) struct ListedDeletes<'a> {
     tenant: &'a Tenant,
     /// The range that the client has asked for.
     requested: TimeRange,
-    /// The range whose days are listed.
+    /// The time range of the windows or stored samples that can give a series samples in the
+    /// requested range. The index of each of its days is listed.
     data_range: TimeRange,
     deletes: Vec<&'a DeleteCommand>,
     is_for_stored_series: bool,
@@ -157,7 +159,8 @@ struct WindowSearch {
     /// Whether the whole requested range is deleted for the current group. Windows around the range
     /// then give no samples in it.
     is_covered: bool,
-    /// The result for each group so far.
+    /// For each group visited so far, whether it has a window that gives it samples in the
+    /// requested range.
     found: Vec<bool>,
 }
 

@@ -14,20 +14,22 @@ use crate::shard::read::find::required_value;
 /// What a listing has learned from the shards so far, and reuses in the next shard.
 #[derive(Default)]
 pub(super) struct Known {
-    /// The outlines of the head's entries that have been listed.
+    /// The outlines (hashes of the metric and label names) of the head's index entries that have
+    /// been listed.
     outlines: BTreeSet<Outline>,
     /// The hash of the service of the entry that was listed last. The entries of a service are
     /// neighbours.
     last_service: u64,
-    /// The derived labels of each family so far. Data other than span metrics has no family here.
+    /// A cache of the labels that each metric family adds to those of its groups: `__name__` and
+    /// `le`. The key is `None` for data other than span metrics.
     derived: BTreeMap<Option<Family>, Arc<[Labels]>>,
     /// For each family, the names or values in its derived labels that the listing still lacked at
     /// the last call of `unlisted`.
     unlisted: BTreeMap<Option<Family>, BTreeSet<String>>,
 }
 
-/// How much of a head entry must equal an entry that was already listed for it to be skipped,
-/// because it would add nothing.
+/// How closely an index entry in the head must match one that was already listed before a listing
+/// may skip it, because it would add nothing.
 #[derive(Clone, Copy)]
 pub(super) enum Depth {
     Outline,
@@ -88,8 +90,8 @@ impl Known {
         }
     }
 
-    /// The derived labels of each selected series of a family's groups. Without a family there is
-    /// one series, and nothing is derived.
+    /// Returns the labels that each selected Prometheus series of a family adds to those of its
+    /// group: `__name__` and `le`. Without a family, the result is a single empty label set.
     pub(super) fn derived(
         &mut self,
         data: ListedData<'_>,

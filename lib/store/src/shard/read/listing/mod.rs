@@ -199,8 +199,9 @@ impl Collector<'_> {
         self.add_definitions(doubtful).await
     }
 
-    /// Whether a head entry may add something to the listing, and so is worth decoding. For values,
-    /// its fields show that once another entry with its outline has been listed.
+    /// Whether an index entry in the head may add something to the listing, and so is worth
+    /// decoding. In a listing of values, an entry is skipped if one with the same outline has been
+    /// listed, and none of its fields has a value that the listing wants.
     fn may_add(&self, entry: &IndexEntry<'_>) -> bool {
         let ListingSubject::Values(label) = self.listing.subject() else { return true };
         let mut may_add =

@@ -20,15 +20,16 @@ pub(super) struct PartListing<'a> {
     directory: &'a Directory,
     labels: PartLabels<'a>,
     search: Search<'a>,
-    /// The scan of the field with the metric family. `None` unless span metrics are listed, and the
-    /// part has a family other than that of spans.
+    /// The term scan that tells the metric family of each group. `None` unless span metrics are
+    /// listed, and the part has a family other than that of spans.
     families: Option<TermScan>,
     /// Whether the terms alone show both which series match and their listed names or values, so
     /// that no definitions are needed.
     has_exact_terms: bool,
     selected: RoaringBitmap,
-    /// The scans that follow the selection. With a label's name, a scan finds the series that lack
-    /// that label. Otherwise it finds values.
+    /// The term scans that find label names or values among the selected series. A scan that comes
+    /// with a label's name finds the series that lack that label. A scan without a name finds
+    /// values.
     scans: Vec<(Option<String>, TermScan)>,
     /// Names or values that the listing lacks, each with the selected series that have it.
     candidates: Vec<(String, RoaringBitmap)>,
@@ -80,7 +81,8 @@ impl<'a> PartListing<'a> {
         self.search.rows().iter().copied().chain(family_rows).collect()
     }
 
-    /// Finds the series that match, and their derived labels.
+    /// Selects the series of this index part that match the request. If the terms are exact, it
+    /// also notes the names or values of their derived labels (`__name__` and `le`) as candidates.
     pub(super) fn select(
         &mut self,
         rows: &PartRows,
@@ -139,8 +141,8 @@ impl<'a> PartListing<'a> {
         self.scans.iter().flat_map(|(_, scan)| scan.rows()).collect()
     }
 
-    /// Finds the names or values of the selected series. They are added at once if no delete
-    /// touches the part's day.
+    /// Finds the label names or values of the selected series in the term rows. They are added to
+    /// the listing at once if no delete touches the part's day, and otherwise remain candidates.
     pub(super) fn add_terms(
         &mut self,
         rows: &PartRows,
@@ -168,8 +170,8 @@ impl<'a> PartListing<'a> {
         Ok(())
     }
 
-    /// The series that the terms could not settle, and whose member rows
-    /// [`add_members`](Self::add_members) therefore needs.
+    /// The selected series for which the index terms are not enough, because their labels are
+    /// needed or they may be deleted. [`add_members`](Self::add_members) needs their member rows.
     pub(super) fn unsettled(&self) -> MatchedOrdinals {
         let mut ordinals = RoaringBitmap::new();
         if self.has_exact_terms {
@@ -182,9 +184,9 @@ impl<'a> PartListing<'a> {
         MatchedOrdinals::from_ordinals(self.directory, ordinals)
     }
 
-    /// Adds each candidate name or value that has a series which no delete touches. `members` are
-    /// the unsettled series. Returns the members whose definitions are still needed, each with a
-    /// flag that is true if it may be deleted.
+    /// Adds each candidate name or value to the listing if at least one series with it is untouched
+    /// by deletes. `members` are the series in `unsettled`. Returns the members whose definitions
+    /// are still needed, each with a flag that is true if it may be deleted.
     pub(super) fn add_members(
         self,
         unsettled: MatchedOrdinals,

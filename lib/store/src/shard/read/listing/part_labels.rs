@@ -11,9 +11,11 @@ use crate::index::{Directory, IndexField};
 /// The labels of the groups or series in an index part.
 pub(super) struct PartLabels<'a> {
     pub(super) fields: Vec<(Cow<'a, str>, &'a IndexField)>,
-    /// The labels, without `exported_`, that several fields of span metrics compete for.
+    /// The label names to which several fields of span metrics map, without the prefix `exported_`
+    /// that resolves such a conflict.
     conflicts: BTreeSet<String>,
-    /// Whether the label `job` of some groups is more than their service.
+    /// Whether some groups have a namespace in their `job` label, so that it differs from their
+    /// service name.
     has_namespaced_jobs: bool,
 }
 

@@ -10,7 +10,8 @@ use crate::listing::ListingSubject;
 use crate::matcher::Matcher;
 use crate::run::SeriesKind;
 
-/// A search for the labels of one kind of data.
+/// A request to list the label names, label values or series of one kind of data, such as span
+/// metrics or stored series.
 #[derive(Clone, Copy)]
 pub struct ListingRequest<'a> {
     pub tenant: &'a Tenant,

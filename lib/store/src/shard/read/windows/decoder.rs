@@ -30,9 +30,10 @@ pub(super) struct Decoder<'a, 'p, V> {
     /// that were applied up to it.
     head: Vec<(u64, BatchCursor<'a>)>,
     reader: BlockReader,
-    /// The memory into which deltas of the head are decoded.
+    /// A scratch buffer into which the deltas of the head are decoded.
     delta: Delta,
-    /// The memory for the windows of a group with deletes.
+    /// A scratch buffer for the windows of a group with deletes, which are decoded in full so that
+    /// the deleted ones can be hidden.
     block: Block,
     visitor: &'a mut V,
     pub(super) counts: ReadCounts,

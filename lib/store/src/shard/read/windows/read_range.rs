@@ -11,13 +11,14 @@ use crate::family::RetentionCutoffs;
 pub struct WindowRequest<'a> {
     /// The windows that end in this range are read, unless they have expired.
     pub range: TimeRange,
-    /// Whether the sums are needed. Otherwise they have undefined values.
+    /// Whether each window's sum of durations is needed. Otherwise it has an undefined value.
     pub sums: bool,
     /// Whether the fine buckets are needed. Otherwise they have undefined values.
     pub buckets: bool,
     /// Windows that end at this time or before may lack their sum and buckets.
     pub values_after: Timestamp,
-    /// Whether the opening sums and the deleted windows are needed too.
+    /// Whether the read is for cumulative counters. These also need the opening sum, which adds up
+    /// all deltas before the range, and the deleted windows.
     pub counters: bool,
     /// The times that no sum may span, in ascending order. With them, several windows may be passed
     /// as one sum, unless a cut lies between them or their group has deletes. A window that ends at
@@ -25,8 +26,8 @@ pub struct WindowRequest<'a> {
     pub cuts: Option<&'a [Timestamp]>,
 }
 
-/// The times of a request, moved so that the ends of stored windows can be compared with them,
-/// whether or not compaction has made their rollups yet.
+/// The times of a request for windows, rounded down to the boundaries of the retained rollups. A
+/// read then selects the same windows whether or not compaction has downsampled them yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadRange {
     pub(super) cutoffs: RetentionCutoffs,

@@ -8,7 +8,8 @@
 use crate::delete::TimeRange;
 use crate::run::Stream;
 
-/// Ranges of time, divided among the streams of a run.
+/// The resolution in which each time range of a run is read: for each stream, the ranges that come
+/// from it.
 #[derive(Debug, Default)]
 pub(super) struct Resolutions {
     has_stream: [bool; Stream::ALL.len()],
@@ -29,7 +30,9 @@ impl Resolutions {
         &self.ranges[stream as usize]
     }
 
-    /// Adds the range between two cuts. It must follow all earlier ones.
+    /// Adds a range that may be read as sums, and covers it with the coarsest ones that fit inside
+    /// it. It lies between two cuts, the times that no sum may span, and must follow all earlier
+    /// ranges.
     pub(super) fn add(&mut self, range: TimeRange) {
         self.divide(range, &Stream::ALL);
     }

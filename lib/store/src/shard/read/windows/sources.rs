@@ -16,11 +16,12 @@ use crate::shard::model::view::View;
 /// takes 2 to 40 bytes, so that is at most about 20 MiB.
 pub(super) const PAGE_WINDOWS: u64 = 1 << 19;
 
-/// The size of a chunk, as the equivalent number of windows. Loading an entry loads all others of
-/// its chunk too.
+/// The size of a stored chunk, as the number of windows that take as much space. It is the minimum
+/// in the estimate of how much a read loads for an entry, since that loads the whole chunk.
 const CHUNK_WINDOWS: u64 = 200;
 
-/// The size of a sum, as the equivalent number of windows.
+/// The size of a stored sum over an interval, such as an hour, as the number of windows that take
+/// as much space. It is used to estimate how much a read loads.
 const SUM_WINDOWS: u64 = 4;
 
 /// The slices that a read needs for one kind of group, and the time ranges that it needs from each.
@@ -31,9 +32,10 @@ pub(super) struct Sources<'a> {
     /// window.
     deleted: Vec<TimeRange>,
     pub(super) slices: Vec<Slice<'a>>,
-    /// What is read of each of these slices.
+    /// The part that is read of each slice, in the order of `slices`.
     pub(super) parts: Vec<SlicePart>,
-    /// The ranges to which the parts refer.
+    /// The time ranges that are read, concatenated for all slices. Each of `parts` has the
+    /// positions of its own.
     ranges: Vec<TimeRange>,
     /// The maximum number of windows that one group can have in all slices together.
     pub(super) windows: u64,
@@ -90,7 +92,7 @@ impl<'a> Sources<'a> {
         }
     }
 
-    /// The times that are read of a slice, in ascending order.
+    /// The time ranges that are read from the slice of `part`, in ascending order.
     pub(super) fn ranges(&self, part: &SlicePart) -> &[TimeRange] {
         &self.ranges[part.ranges.clone()]
     }
@@ -165,7 +167,8 @@ impl<'a> Sources<'a> {
         }
     }
 
-    /// Divides the times at which a run has data among its streams.
+    /// Chooses the resolution in which each part of a run's time range is read: single windows, or
+    /// the coarsest stored sums that the request allows.
     fn resolutions(&self, run: &Run, extent: TimeRange, tier: Tier, width: Millis) -> Resolutions {
         let ReadRange { decoded, from, cutoffs, .. } = self.range;
         let mut resolutions = Resolutions::new(run.streams());
@@ -205,7 +208,8 @@ impl<'a> Sources<'a> {
     }
 }
 
-/// The most windows that the chunk of an entry with data in this range can have.
+/// Estimates how much is loaded at most for one group's entry with data in `range`, as a number of
+/// windows. It is never less than the size of a chunk.
 fn most_windows(range: TimeRange, stream: Stream, width: Millis) -> u64 {
     let range_ms = range.to.abs_diff(range.from).as_ms() as u64;
     let intervals = |length: Millis| range_ms.div_ceil(length.as_ms() as u64);

@@ -15,7 +15,8 @@ use crate::family::blocks::WindowCounts;
 /// come several times. Each layout is the `Arc` that [`View::layouts`](crate::View::layouts)
 /// returns, so layouts can be told apart by their address.
 pub trait WindowVisitor {
-    /// Begins the group with this index. `deleted` has the ranges of its deletes, in their order.
+    /// Called before the windows of each group. `group` is its index among the groups of the read,
+    /// and `deleted` has the time ranges of its deletes, in the order of the deletes.
     fn begin(&mut self, group: usize, deleted: &[TimeRange]);
 
     /// Receives a window, or the sum of several. `first` and `last` are the ends of the first and
@@ -36,6 +37,6 @@ pub trait WindowVisitor {
     /// Its buckets are the fine ones of the layout.
     fn opening(&mut self, _layout: &Arc<Layout>, _sum: &CounterSum) {}
 
-    /// Ends the group.
+    /// Called after all windows and opening sums of the current group.
     fn end(&mut self);
 }
