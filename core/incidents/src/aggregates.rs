@@ -14,15 +14,17 @@ use crate::reader::{FAILED, Period, Reader, Scope, by};
 use crate::subject::{ENVIRONMENTS, REGION, Slice, Subject, Target};
 use crate::totals::Totals;
 
-/// The number of known service names above which those without requests at present are forgotten.
+/// The limit for the service names that `Names` remembers. Above it, the names of services that
+/// have no requests at present are forgotten.
 const MAX_SERVICES: usize = 10_000;
 
 /// The source of a tenant's request and call counts. Tests and benchmarks implement it with
 /// generated counts, to examine weeks within minutes.
 #[async_trait]
 pub trait Aggregates: Sync {
-    /// Reads the totals that `query` asks for, and passes each row to `visit`. Several rows may
-    /// have the same subject.
+    /// Reads the request totals that `query` asks for, and passes each row of the result to
+    /// `visit`. Several rows may have the same service or calls, environment and region, so the
+    /// caller has to add them up.
     async fn read(
         &self,
         query: Query<'_>,
@@ -33,7 +35,8 @@ pub trait Aggregates: Sync {
     /// Counts the requests of all services in each step. The period is a whole number of steps.
     async fn requests(&self, period: Period, step: Millis) -> Result<Vec<f64>, SourceError>;
 
-    /// Searches the labels that account for a change.
+    /// Searches for the labels that account for a change in a service or in its calls, such as one
+    /// operation or one version.
     async fn cause(
         &self,
         _subject: &Subject,
@@ -44,7 +47,8 @@ pub trait Aggregates: Sync {
     }
 }
 
-/// A request for `steps` ranges of time, which begin `step` apart.
+/// A read of request totals for `steps` time ranges. Each has the length `range`, and they begin
+/// `step` apart, the first at `start`.
 #[derive(Clone, Copy, Debug)]
 pub struct Query<'a> {
     pub targets: Targets<'a>,
@@ -61,11 +65,13 @@ pub enum Targets<'a> {
     /// All services, and the calls to databases, queues and models, whose names are stable over
     /// days.
     Lasting,
-    /// A single service or pair of caller and callee. Its totals need no squares and logarithms.
+    /// A single service, or the calls from one caller to one callee. The sums of squared latencies
+    /// and of their logarithms need not be right in the result.
     One(&'a Target),
 }
 
-/// The totals of one target in one slice, step by step, as the result of a [`Query`].
+/// One row of the result of a [`Query`]: the totals of a service, or of the calls between two
+/// nodes, in one environment and region, step by step.
 pub struct Row<'a> {
     /// The environment and the region of the row. Neither is `None`.
     pub slice: &'a Slice,
@@ -75,7 +81,8 @@ pub struct Row<'a> {
     pub steps: &'a [(usize, Totals)],
 }
 
-/// What earlier reads have learned about the names of callees.
+/// A cache of the known services and of the service behind each called address. Reads fill it, and
+/// use it to name the callees of calls.
 #[derive(Default)]
 pub struct Names {
     callees: Callees,
@@ -85,7 +92,8 @@ pub struct Names {
     services: BTreeSet<String>,
 }
 
-/// Converts series to totals.
+/// Converts latency histogram series to `Totals` for each step. It reuses its buffers between
+/// series.
 #[derive(Default)]
 pub(crate) struct TotalsReader<'a> {
     /// The bucket bounds of the series that was converted last.
@@ -169,8 +177,8 @@ impl Aggregates for Reader<'_> {
 }
 
 impl Reader<'_> {
-    /// The scope of the calls from one node to another. Calls from a queue are counted by its
-    /// consumer.
+    /// The scope that selects the calls from `caller` to `callee`. Calls from a queue are counted
+    /// in the spans of its consumer.
     fn calls_between(&self, caller: &Node, callee: &Node, names: &Names) -> Scope {
         let is_consumed = caller.kind != PeerKind::Service;
         let (service, peer) = if is_consumed { (callee, caller) } else { (caller, callee) };
@@ -270,8 +278,8 @@ impl<'a> TotalsReader<'a> {
     }
 }
 
-/// Returns the caller and the callee of a series of calls. A name stands for one node: a known
-/// service stays a service, even if a span calls it a database.
+/// Returns the caller and the callee of a series of calls. Each name stands for only one node of
+/// the call graph, so a known service stays a service even if a span calls it a database.
 pub(crate) fn nodes(
     reader: &Reader<'_>,
     callees: &Callees,

@@ -21,24 +21,30 @@ use crate::subject::Slice;
 use crate::text;
 use crate::totals::Compared;
 
-/// The number of outcomes of failures that are distinguished. All less frequent ones count as one
-/// without labels.
+/// The number of failure outcomes, such as status codes or exception types, that the search for a
+/// cause tells apart. All less frequent ones count as one outcome without labels.
 const MAX_OUTCOMES: usize = 8;
-/// Instances are named as the cause if the affected share of their requests is more than this many
-/// times as high as with the best labels of spans.
+/// The factor by which instance labels have to beat span labels to be named as the cause of a
+/// change. Both are compared by the share of failed or slow requests among the requests that they
+/// select.
 const CLEARER: f64 = 1.3;
-/// The share of the requests from which on a version or a cause stands for all of them.
+/// The share of requests from which on a version, or the labels of a cause, count as covering
+/// nearly all of them.
 pub(crate) const NEARLY_ALL: f64 = 0.8;
-/// The shortest earlier period with which a change is compared. Within the limits, that period is
-/// as long as the change.
+/// The minimum length of the earlier period with which a change in failures or latency is compared.
+/// Between this and `MAX_EARLIER`, that period is as long as the change.
 const MIN_EARLIER: Millis = Millis::from_mins(20);
 /// The longest earlier period with which a change is compared.
 const MAX_EARLIER: Millis = Millis::HOUR;
-/// The candidate bounds above which requests count as slow, in tenths of a power of ten
-/// milliseconds. For example, 15 stands for 1.5 ms, 15 ms, 150 ms and so on.
+/// The round latencies that are tried as the bound above which a request counts as slow. Each value
+/// is divided by 10 and multiplied by powers of ten, so 15 stands for 1.5 ms, 15 ms, 150 ms and so
+/// on.
 const ROUND_TENTHS: [f64; 6] = [10.0, 15.0, 20.0, 30.0, 50.0, 70.0];
 
-/// All times are in milliseconds. For traffic, the counts are those of all requests.
+/// The labels that account for a change in a service's failures, latency or traffic, found by
+/// comparing the period of the change with an earlier one. `count` and `earlierCount` are the
+/// failed or slow requests with these labels, or all requests with them for a change in traffic.
+/// All times are in milliseconds.
 #[derive(Debug, Serialize, TS)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -51,11 +57,13 @@ pub struct Cause {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub slower_than_ms: Option<f64>,
-    /// Empty if the change is everywhere.
+    /// The labels that select the affected requests. There are none if the change is not limited to
+    /// particular labels.
     pub labels: Labels,
-    /// Further labels that all these requests have.
+    /// Further labels that all requests selected by `labels` have in common.
     pub implied: Labels,
-    /// Labels that only the failures have.
+    /// The labels that tell how the failed requests ended, such as a status code or an exception
+    /// type.
     pub outcome: Labels,
     /// The part of the whole change that the cause accounts for.
     pub share: f64,
@@ -63,8 +71,9 @@ pub struct Cause {
     pub requests: f64,
     pub earlier_count: f64,
     pub earlier_requests: f64,
-    /// The mean durations of all these requests. If their labels are new, the earlier one is that
-    /// of their operation.
+    /// For a change in latency, the mean duration of the requests selected by `labels`.
+    /// `earlierMeanMs` is their mean in the earlier period. If the labels did not occur then, it is
+    /// the earlier mean of their operation, or else of all requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub mean_ms: Option<f64>,
@@ -82,11 +91,12 @@ pub struct Cause {
     /// The labels as an incident's text names them. It is empty if there are none.
     #[serde(skip)]
     pub(crate) selection: String,
-    /// All of it as a sentence.
+    /// A description of the cause as a sentence.
     pub text: String,
 }
 
-/// The change to explain, and the two periods that are compared.
+/// The input of a search for the labels that account for a change: the kind of change, its period,
+/// and the earlier period to compare it with.
 #[derive(Clone, Copy)]
 pub struct Question {
     pub(crate) kind: ChangeKind,
@@ -96,7 +106,8 @@ pub struct Question {
     pub(crate) seen_share: f64,
 }
 
-/// The requests of one period, by their labels without those of the outcome.
+/// The requests of one period by label set. The keys omit the labels that tell how a request ended,
+/// such as its status code.
 type Table = BTreeMap<Labels, Requests>;
 
 /// The requests with one label set in one period.
@@ -148,7 +159,9 @@ fn count_slow(reader: &Reader<'_>, all_series: &[HistogramSeries], bound_ms: f64
     table
 }
 
-/// The round duration that best separates the present requests from the earlier ones.
+/// Chooses the latency above which a request counts as slow: the round value at which the share of
+/// slower requests has risen most significantly. `periods` has the series of the change, and then
+/// those of the earlier period.
 fn separating_bound_ms(reader: &Reader<'_>, periods: [&[HistogramSeries]; 2]) -> f64 {
     let sums = periods.map(|period_series| {
         let mut sum = HistogramSum::default();
@@ -169,8 +182,9 @@ fn separating_bound_ms(reader: &Reader<'_>, periods: [&[HistogramSeries]; 2]) ->
     bounds_ms.max_by(|a, b| score(*a).total_cmp(&score(*b))).unwrap_or_default()
 }
 
-/// Separates the labels that a request has from its start from those that tell how it ended. All
-/// requests with the status code 500 fail, now as before, so their share says nothing.
+/// Splits a label set into the labels that a request has from its start, and those that tell how it
+/// ended (its outcome). An outcome cannot be a cause: all requests with the status code 500 fail,
+/// now as before, so their error rate says nothing.
 fn split(labels: &Labels, naming: &Naming) -> (Labels, Labels) {
     let labels = labels.iter().filter(|(name, _)| *name != naming.status);
     let (outcome, own): (Vec<_>, Vec<_>) = labels.partition(|(name, _)| is_outcome(name));
@@ -184,8 +198,8 @@ fn is_outcome(label: &str) -> bool {
 }
 
 impl Question {
-    /// Compares the period of a change with the time just before it. `totals` say how many of its
-    /// spans were seen.
+    /// Creates the question that compares the period of a change, `now`, with the time just before
+    /// it. `totals` give the share of the requests whose spans were seen despite sampling.
     pub(crate) fn for_change(kind: ChangeKind, mut now: Period, totals: Compared) -> Self {
         let mut length = now.length().clamp(MIN_EARLIER, MAX_EARLIER);
         let mut seen_share = totals.now.seen_share();
@@ -201,7 +215,9 @@ impl Question {
         Question { kind, now, earlier: Period { start: end - length, end }, seen_share }
     }
 
-    /// Searches the labels of a service's requests, and its instances.
+    /// Finds the labels that account for a change in a service's requests. It searches the span
+    /// labels and, except for a change in traffic, the instance labels, which win only if they
+    /// single out the affected requests more clearly.
     pub(crate) async fn ask_service(
         self,
         reader: &Reader<'_>,
@@ -357,9 +373,9 @@ impl Question {
     }
 }
 
-/// Returns the version that has nearly all failed or slow requests now, and had few requests
-/// earlier. The scan does not name a version that has taken over all requests, since it selects no
-/// part of them.
+/// Returns the service version that has nearly all failed or slow requests now, and had few
+/// requests earlier. The label search (`scan`) cannot find a version that has taken over all
+/// requests, since its label selects no subset of them.
 fn new_version(now: &Table, earlier: &Table) -> Option<String> {
     let mut counted = BTreeMap::<Option<&str>, f64>::new();
     for (labels, requests) in now {

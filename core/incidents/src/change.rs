@@ -11,45 +11,53 @@ use crate::totals::{Compared, LEAST_ADDED_MS, LEAST_FACTOR, Totals};
 
 /// The length of a detection step, and so the resolution of all starts and ends of changes.
 pub const STEP: Millis = Millis::from_secs(30);
-/// The time without a change after which it has ended, if there is enough evidence for that.
+/// How long a change has to be absent before it counts as ended, if that time had enough evidence
+/// (`MISSED_EVENTS`).
 const MIN_CALM_MS: f64 = 90_000.0;
-/// The time without a change after which it has ended, even with little evidence.
+/// How long a change has to be absent before it counts as ended, even if that time had little
+/// evidence.
 const MAX_CALM_MS: f64 = 30.0 * 60_000.0;
-/// The number of expected failures or slow requests that have to stay away, so that a change ends
-/// after `MIN_CALM_MS` and not only after `MAX_CALM_MS`.
+/// The evidence that ends a change after `MIN_CALM_MS` instead of `MAX_CALM_MS`: this many failures
+/// or slow requests that were expected and did not occur. After a fall in traffic, it is the number
+/// of spans that have arrived again.
 const MISSED_EVENTS: f64 = 10.0;
-/// The log-likelihood ratio from which on fewer failures than before are still too many.
+/// The log-likelihood ratio from which on a rise in failures counts as continuing, although the
+/// error rate has fallen since. It tests the error rate against `LEAST_FACTOR` times the usual one.
 const STILL_FAILING_SCORE: f64 = 4.0;
-/// A latency change that raises the geometric mean by less than this factor affects only the tail.
+/// The factor by which a latency change has to raise the geometric mean to count as affecting most
+/// requests. Below it, only the tail is slower.
 const CLEAR_SHIFT: f64 = 1.2;
 
 /// The lowest number of added failures that is worth an incident.
 const LEAST_FAILURES: f64 = 10.0;
-/// To be worth an incident, the added failures have to be as many as all requests of this many
-/// seconds.
+/// The minimum size of a rise in failures that is worth an incident, in seconds of a total outage.
+/// At 50 requests per second, 10 s are 500 added failures.
 const OUTAGE_SECONDS: f64 = 10.0;
 /// The absolute rise of the error rate that is worth an incident. A small error rate varies a lot,
 /// so it has to rise by this much or by `FAR_MORE_FAILURES`.
 const LEAST_ADDED_FAILED_SHARE: f64 = 0.02;
 /// The factor by which a small error rate has to rise to be worth an incident.
 const FAR_MORE_FAILURES: f64 = 10.0;
-/// The seconds for which higher latency has to last to be worth an incident. Less time suffices if
-/// it has added as much time as all requests of these seconds usually take.
+/// How long higher latency has to last to be worth an incident, in seconds. It may be shorter if
+/// its added latency already equals the usual total latency of the requests of that many seconds.
 const SLOW_SECONDS: f64 = 300.0;
-/// The least time that a large latency change adds over all its requests. To be worth an incident,
-/// a change has to be large or steady, which the cold starts of a deployment are not.
+/// The added latency, summed over all requests, that a latency change needs to count as large. Only
+/// large or steady (`Compared::is_steady`) changes are worth an incident, which excludes the cold
+/// starts of a deployment.
 const LARGE_ADDED_MS: f64 = 5_000.0;
-/// The least time that a large latency change adds, relative to its duration: a second per minute.
+/// The added latency that a latency change needs to count as large, relative to how long it has
+/// lasted: one second per minute.
 const LARGE_ADDED_SHARE: f64 = 1.0 / 60.0;
-/// The least number of requests in a large latency change. A request that takes 100 times as long
-/// as usual counts twice.
+/// The number of requests that a latency change needs to count as large. A request that takes 100
+/// times as long as usual counts twice.
 const LARGE_REQUESTS: f64 = 20.0;
-/// The added time from which on a latency change is large even with few requests.
+/// The total added latency from which on a latency change needs no minimum number of requests to
+/// count as large.
 const HUGE_ADDED_MS: f64 = 60_000.0;
 /// The number of missing requests from which on less traffic is worth an incident.
 const LEAST_MISSING: f64 = 50.0;
-/// The missing requests per second from which on less traffic is worth an incident. Rarer requests
-/// also end when their few users go home.
+/// The fall of the request rate, per second, from which on less traffic is worth an incident. Lower
+/// rates also vanish when a service's few users go home.
 const LEAST_MISSING_PER_SECOND: f64 = 0.2;
 
 /// The added seconds of latency that have the same impact as one failed request.
@@ -77,23 +85,25 @@ pub(crate) enum Phase {
 pub(crate) struct Change {
     pub(crate) kind: ChangeKind,
     pub(crate) since: Timestamp,
-    /// The end of the latest step that had the change.
+    /// The end of the latest step in which the change was visible.
     pub(crate) last_seen: Timestamp,
     pub(crate) phase: Phase,
-    /// The totals since the start of the change, and the usual ones as they were when it was found.
+    /// The request totals since the start of the change, and the baseline as it was when the change
+    /// was found.
     pub(crate) totals: Compared,
     /// The totals of the steps after `last_seen`, which did not show the change.
     calm: Totals,
 }
 
-/// What a change has cost, beyond the usual.
+/// The impact of a change or an incident: the failures, added latency and lost traffic compared
+/// with the usual level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, TS)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Impact {
     pub failed_requests: f64,
     pub added_seconds: f64,
-    /// The requests that usually would have come.
+    /// The number of requests that would usually have arrived, but did not.
     pub missing_requests: f64,
 }
 
@@ -126,12 +136,14 @@ impl Change {
         matches!(self.kind, ChangeKind::Traffic | ChangeKind::Stopped)
     }
 
-    /// Whether the geometric mean is tested, because the mean itself has changed too little.
+    /// Whether this is a latency change that is measured by the geometric mean, because the
+    /// arithmetic mean has changed too little.
     pub(crate) fn is_geometric(&self) -> bool {
         self.kind == ChangeKind::Slow && is_geometric(self.totals)
     }
 
-    /// The figure that is tested: a share of failures, milliseconds, or requests per second.
+    /// Computes from `totals` the value by which this change is measured: the error rate, the mean
+    /// or geometric mean latency in milliseconds, or the requests per second.
     pub(crate) fn figure(&self, totals: Totals) -> f64 {
         match self.kind {
             ChangeKind::Failures => totals.failed_share(),
@@ -141,7 +153,9 @@ impl Change {
         }
     }
 
-    /// Adds the step that ends at `end`. The change then goes on, or is closer to its end.
+    /// Updates the change with the totals of the next step, which ends at `end`. If the change is
+    /// still visible, it is extended to `end`. Otherwise the step counts toward the calm time after
+    /// which the change ends.
     pub(crate) fn follow(&mut self, step: Totals, end: Timestamp) {
         self.calm += step;
         // A service with few requests has steps without any.
@@ -153,7 +167,8 @@ impl Change {
         }
     }
 
-    /// Whether some steps are more like the change than like the usual.
+    /// Whether the change is visible in `totals`, which are those of one or more steps: they look
+    /// more like the change than like the baseline.
     pub(crate) fn shows_in(&self, totals: Totals) -> bool {
         let [now, changed, usual] =
             [totals, self.totals.now, self.totals.usual].map(|totals| self.figure(totals));
@@ -249,8 +264,8 @@ pub(crate) fn is_geometric(Compared { now, usual }: Compared) -> bool {
 }
 
 impl Impact {
-    /// One number by which impacts are compared. Nobody may have waited for a missing request, so
-    /// it counts for less than a failed one.
+    /// Reduces the impact to one number, by which impacts are compared. A missing request counts
+    /// for less than a failed one, since possibly nobody was waiting for it.
     pub fn weight(self) -> f64 {
         SECONDS_PER_FAILURE * self.failed_requests + self.added_seconds + self.missing_requests
     }

@@ -25,7 +25,8 @@ use crate::totals::{Compared, Totals};
 #[derive(Debug, Default, Serialize, TS)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Explanation {
-    /// How far back the same range has data, in milliseconds: a week, a day or an hour.
+    /// How far back the earlier period for comparisons lies, in milliseconds. Unless the request
+    /// gives an offset, it is a week, a day or an hour, depending on where there is data.
     pub offset: Option<i64>,
     /// All requests in the period.
     pub requests: f64,
@@ -101,8 +102,8 @@ pub fn explain<'a>(
     })
 }
 
-/// Makes a question for each recorded change of a service's requests. `total` has all requests of
-/// the period.
+/// Prepares a search for the responsible labels (a `Question`) for each recorded change in a
+/// service's requests. `total` has all requests of the period.
 fn questions_about_changes(
     reader: &Reader<'_>,
     service: &str,
@@ -122,8 +123,9 @@ fn questions_about_changes(
     questions.collect()
 }
 
-/// Makes questions about failures that are not recorded as a change. The failures of a small part
-/// may not stand out among those of the whole service, and then it is unknown when they began.
+/// Prepares searches for the labels of failures that are not recorded as a change. The failures of
+/// a small part of a service may not stand out in its total. It is then unknown when they began, so
+/// two periods of different lengths are tried.
 fn questions_about_hidden_failures(
     timeline: Timeline,
     steps: &[Totals],
@@ -153,7 +155,8 @@ fn questions_about_hidden_failures(
     [(end_step - first) / 3, longest].map(question).into()
 }
 
-/// The questions about the ways in which a period differs from an earlier one.
+/// Compares a service's requests in a period with those `offset` earlier. Prepares a search for the
+/// responsible labels if there are failures, one if latency is higher, and one if traffic differs.
 async fn questions_about_offset(
     reader: &Reader<'_>,
     service: &str,

@@ -14,8 +14,8 @@ use crate::reader::{Period, Reader, Scope, by};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Heatmap {
-    /// The bounds of the rows, one more than there are rows. They reach from the fastest request to
-    /// the slowest.
+    /// The latency bounds of the heatmap's rows, in milliseconds. There is one more bound than
+    /// there are rows, and they cover the fastest request to the slowest.
     pub bounds_ms: Vec<f64>,
     /// For each row, the number of requests in each step.
     pub counts: Vec<Vec<f64>>,

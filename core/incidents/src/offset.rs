@@ -8,15 +8,17 @@ use tributary_time::Millis;
 use crate::reader::{Reader, Scope, by};
 use crate::timeline::Timeline;
 
-/// The candidate offsets of the earlier period, in order of preference.
+/// How far back the period may lie with which the web UI compares the shown one, in order of
+/// preference.
 const OFFSETS: [Millis; 3] = [Millis::from_days(7), Millis::DAY, Millis::HOUR];
 
-/// Returns the first offset at which the tenant has requests in more than half as many steps as
-/// now. A given offset is ignored only if there are none at all.
+/// Chooses how far back the period lies with which a timeline is compared: the first of `OFFSETS`
+/// at which the tenant has requests in more than half as many steps as now. A `given` offset is
+/// used instead, and is rejected only if that period has no requests at all.
 ///
 /// The requests of `services`, which are those that the web UI shows, mostly suffice to decide. If
-/// they had a long gap then, the offset is rejected although other services had requests. An offset
-/// without any data costs nothing to reject.
+/// they had a long gap in the earlier period, the offset is rejected although other services had
+/// requests. An offset without any data costs nothing to reject.
 pub(crate) async fn choose_offset(
     reader: &Reader<'_>,
     timeline: Timeline,

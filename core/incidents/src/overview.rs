@@ -21,7 +21,7 @@ use crate::timeline::Timeline;
 
 pub struct OverviewRequest<'a> {
     pub period: Period,
-    /// With a service, the overview has only it, its incidents, and the calls from and to it.
+    /// If set, limits the overview to this service, its incidents, and the calls from and to it.
     pub service: Option<&'a str>,
     /// Whether to include the calls between services, which take much longer to read than the
     /// services.
@@ -30,7 +30,8 @@ pub struct OverviewRequest<'a> {
     pub records: &'a [Record],
 }
 
-/// All times are in milliseconds.
+/// The services, the calls between them and the incidents in a time range. All times are in
+/// milliseconds.
 #[derive(Debug, Serialize, TS)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -39,9 +40,9 @@ pub struct Overview {
     pub end: i64,
     pub step: i64,
     pub complete_to: i64,
-    /// Those that overlap the range: ongoing ones first, and then by their impact.
+    /// The incidents that overlap the time range: ongoing ones first, and then by their impact.
     pub incidents: Vec<Incident>,
-    /// Those with a change come first.
+    /// The services. Those with a detected change come first.
     pub services: Vec<Service>,
     pub calls: Vec<CallSummary>,
 }
@@ -57,7 +58,8 @@ pub struct Service {
     pub seen_spans: f64,
     pub failures: f64,
     pub p95_ms: Option<f64>,
-    /// The requests in each step, their failures, and their mean duration.
+    /// The number of requests in each time step. `failureCounts` and `meansMs` have the failures
+    /// and the mean duration for the same steps.
     #[ts(as = "Vec<f64>")]
     #[cfg_attr(feature = "schema", schemars(with = "Vec<f64>"))]
     pub counts: Vec<Count>,
@@ -170,8 +172,9 @@ pub fn overview<'a>(
     })
 }
 
-/// Finds the services that the matchers select among the outages that began before a period. It
-/// reads the time before the outages, since a stopped service may have no series in the period.
+/// Returns the services of the recorded outages whose series match the reader's matchers. It also
+/// reads the hour before the outages, since a stopped service may have no series in `period`
+/// itself.
 async fn services_before_outages(
     reader: &Reader<'_>,
     records: &[&Record],
@@ -231,7 +234,8 @@ pub(crate) fn changes(records: &[&Record], reader: &Reader<'_>, period: Period) 
     by_ends
 }
 
-/// Reads the requests by service and status. Their buckets are right only for all steps together.
+/// Reads the requests in each step by service and status. The histogram buckets are right only when
+/// summed over all steps.
 pub(crate) async fn read_requests(
     reader: &Reader<'_>,
     service: Option<&str>,
@@ -243,7 +247,8 @@ pub(crate) async fn read_requests(
     reader.total_latencies(&scope, grouping, timeline.period, timeline.step).await
 }
 
-/// Reads all calls, or with a `node` at least those from and to that node.
+/// Reads the calls between services and their dependencies in a period, and the names of the
+/// callees. With a `node`, the result may be limited to the calls from and to it.
 async fn read_calls(
     reader: &Reader<'_>,
     node: Option<&str>,

@@ -22,7 +22,7 @@ pub struct Period {
     pub end: Timestamp,
 }
 
-/// Reads the spans of a tenant that some matchers select.
+/// Reads the span metrics of a tenant, limited to the series that `matchers` select.
 pub struct Reader<'a> {
     pub source: &'a dyn SpanSource,
     pub tenant: &'a Tenant,
@@ -34,7 +34,7 @@ pub struct Reader<'a> {
     pub warnings: Mutex<BTreeSet<String>>,
 }
 
-/// A selection of groups within one metric family.
+/// The series that a read selects: a metric family, and label matchers within it.
 #[derive(Clone)]
 pub(crate) struct Scope {
     family: Family,
@@ -64,7 +64,8 @@ impl Scope {
         Scope { family, matchers: Vec::new() }
     }
 
-    /// The spans of this family that are requests.
+    /// The scope of the spans in a metric family that count as requests: server and consumer spans,
+    /// and spans without a parent.
     pub(crate) fn requests(family: Family) -> Self {
         Scope::new(family).with(NESTED, "")
     }
@@ -100,8 +101,8 @@ impl Scope {
         self.and(Matcher::new(label, op, pattern).ok())
     }
 
-    /// Narrows the scope to the environment and the region of a slice. A span has at most one of
-    /// the labels for an environment, so each of them may also be absent.
+    /// Narrows the scope to one environment and region. Several label names can hold the
+    /// environment, and a span has at most one of them, so each may also be absent.
     pub(crate) fn within(&self, Slice { environment, region }: &Slice) -> Self {
         let mut scope = self.with_any(REGION, MatchOp::Regex, region);
         if let Some(name) = environment {
@@ -112,7 +113,7 @@ impl Scope {
         scope
     }
 
-    /// Whether the groups are those of calls to dependencies.
+    /// Whether the scope selects calls to dependencies, and not the requests of services.
     pub(crate) fn has_calls(&self) -> bool {
         self.family == Family::Dependencies
     }
@@ -150,7 +151,8 @@ impl Reader<'_> {
         self.histograms(scope, grouping, period.steps(step), step, true).await
     }
 
-    /// The spans in each step, with the latencies of all steps together.
+    /// Reads the number of spans in each step, with histogram buckets that are right only when
+    /// summed over all steps.
     pub(crate) async fn total_latencies(
         &self,
         scope: &Scope,
@@ -217,7 +219,7 @@ impl Reader<'_> {
         labels.get(&self.naming.service).unwrap_or_default().into()
     }
 
-    /// The length in milliseconds of the unit that histograms have.
+    /// The unit of the histograms' durations, in milliseconds: 1,000 if they are in seconds.
     pub(crate) fn unit_ms(&self) -> f64 {
         self.naming.unit_ns as f64 / 1e6
     }

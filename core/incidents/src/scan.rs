@@ -13,34 +13,43 @@ use tributary_model::Labels;
 use crate::statistics::{Share, surprise};
 
 const MAX_LABELS: usize = 3;
-/// The minimum by which each label of a set has to raise the set's score.
+/// The penalty that is subtracted from a label set's score for each of its labels. So a further
+/// label is added only if it raises the score by more than this.
 const PENALTY: f64 = 3.0;
 /// The beam width: the number of label sets that are extended by a further label.
 const BEAM: usize = 12;
-/// An increase by up to this factor is never reported.
+/// The factor by which a count may exceed the expected one through normal variation. An increase up
+/// to it is never reported as a cause.
 const DRIFT: f64 = 1.4;
-/// The lowest score that is reported for a set without labels.
+/// The log-likelihood ratio that an increase needs to be reported if it is in all requests, so that
+/// no label selects it.
 const LEAST_SCORE: f64 = 4.0;
-/// The amount by which each label of a set raises the lowest score that is reported.
+/// The amount by which each label of a cause raises the log-likelihood ratio that it needs to be
+/// reported.
 const SCORE_PER_LABEL: f64 = 2.0;
-/// The number of requests with the usual share that are added to the earlier ones of a row.
+/// The weight, in requests, of the prior that smooths the earlier share of failed or slow requests
+/// of a label set. A label set with far fewer earlier requests is expected to behave like its
+/// operation or its service.
 const PRIOR_REQUESTS: f64 = 2000.0;
-/// A part of the requests is new if it had less than this fraction of its present share in the
-/// earlier period.
+/// The requests that some labels select count as new if their share of the traffic in the earlier
+/// period was less than this fraction of their share now. Their own earlier failures or slow
+/// requests then do not raise the expected count.
 const ESTABLISHED: f64 = 0.25;
 
 pub(crate) type Label<'a> = (&'a str, &'a str);
 
 pub(crate) struct Row<'a> {
     pub(crate) labels: &'a Labels,
-    /// The labels that only the counted requests have, such as the status code of an HTTP response.
+    /// The labels that tell how the failed requests of this row ended, such as the status code of
+    /// an HTTP response.
     pub(crate) outcome: &'a Labels,
     pub(crate) now: Share,
     pub(crate) earlier: Share,
     pub(crate) expected: f64,
 }
 
-/// The labels of a cause, which are none if the change is everywhere.
+/// The result of the search: the labels that account for a change. There are none if the change is
+/// in all requests alike.
 pub(crate) struct Found<'a> {
     pub(crate) labels: Vec<Label<'a>>,
     /// Further labels that all requests of the cause have, and others do not.
@@ -66,8 +75,9 @@ impl<'a> Row<'a> {
     }
 }
 
-/// Finds where a larger share of the requests is counted than before. `operation` names the label
-/// of operations.
+/// Finds the labels whose requests have a higher share of failed or slow ones than in the earlier
+/// period. `None` if no rise is significant. `operation` is the name of the label with the span
+/// name.
 pub(crate) fn higher_share<'a>(rows: &mut [Row<'a>], operation: &str) -> Option<Found<'a>> {
     set_expected(rows, operation);
     let best = search(rows, operation, |_, _| true);
@@ -91,8 +101,9 @@ pub(crate) fn higher_share<'a>(rows: &mut [Row<'a>], operation: &str) -> Option<
     (score >= LEAST_SCORE + SCORE_PER_LABEL * best.labels.len() as f64).then(|| found(rows, best))
 }
 
-/// Finds where the count is above the expected one, while it is as expected in all other rows. A
-/// new version that takes over the requests of the old one is not reported.
+/// Finds the labels whose number of requests is above the expected one, while that of all other
+/// rows together is as expected. So a new version that only takes over the requests of the old one
+/// is not reported.
 pub(crate) fn higher_count<'a>(rows: &[Row<'a>], operation: &str) -> Found<'a> {
     let all_count = sum(rows, |row| row.now.count);
     let all_expected = sum(rows, |row| row.expected);
@@ -104,9 +115,9 @@ pub(crate) fn higher_count<'a>(rows: &[Row<'a>], operation: &str) -> Found<'a> {
     found(rows, search(rows, operation, rest_is_usual))
 }
 
-/// Sets the expected count of each row from its earlier share. That share is smoothed toward the
-/// share of its operation, and that toward the service's, since new versions have no earlier
-/// requests.
+/// Sets each row's expected number of failed or slow requests from their share in the earlier
+/// period. Since new versions have no earlier requests, that share is smoothed toward the share of
+/// the row's operation, and that toward the service's.
 fn set_expected(rows: &mut [Row<'_>], operation: &str) {
     let mut sums = HashMap::<_, Share>::new();
     for row in &*rows {

@@ -32,7 +32,8 @@ pub struct Subject {
 }
 
 impl Target {
-    /// The service whose spans are counted.
+    /// The service whose spans record these requests or calls. For calls it is the caller, or the
+    /// consumer if they come from a queue.
     pub(crate) fn service(&self) -> &str {
         match self {
             Target::Service(service) => service,
@@ -47,7 +48,7 @@ impl Target {
 }
 
 impl Slice {
-    /// The narrowest slice that contains the series with these labels.
+    /// The single environment and region of the series with these labels.
     pub(crate) fn from_labels(labels: &Labels) -> Self {
         let environment = ENVIRONMENTS.iter().find_map(|label| labels.get(label));
         Slice {

@@ -3,7 +3,7 @@
 use tributary_model::{Labels, rfc3339};
 use tributary_time::{Millis, Timestamp};
 
-/// The number of names after which a list says how many more there are.
+/// The number of names that a shortened list shows before "and 3 more services".
 const MAX_NAMES: usize = 4;
 
 /// Formats a number with two significant digits, or as a whole number from 10 on.

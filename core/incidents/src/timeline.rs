@@ -6,7 +6,7 @@ use tributary_time::{Millis, Timestamp};
 
 use crate::reader::Period;
 
-/// The lengths of steps, in seconds. Longer ones are whole days.
+/// The step lengths that a timeline may have, in seconds. Longer steps are whole days.
 const ROUND_STEPS_S: [i64; 12] = [10, 20, 30, 60, 120, 300, 600, 1800, 3600, 7200, 10_800, 21_600];
 const MAX_STEPS: i64 = 90;
 

@@ -7,31 +7,40 @@ use tributary_time::Millis;
 
 use crate::statistics::Share;
 
-/// A change by less than this factor is not reported, unless `SMALL_FACTORS` apply.
+/// The factor by which an error rate, a latency or a request rate has to differ from its baseline
+/// to be reported. For a steady change in latency, `SMALL_FACTORS` apply instead.
 pub(crate) const LEAST_FACTOR: f64 = 2.0;
 /// The least rise of the mean latency for which requests count as slower.
 pub(crate) const LEAST_ADDED_MS: f64 = 10.0;
-/// The number of expected requests that have to stay away before a service counts as stopped.
+/// The number of spans that a service would usually have had during a time without any, from which
+/// on it counts as stopped.
 pub(crate) const MISSED_REQUESTS: f64 = 20.0;
-/// The lowest log-likelihood ratio that is reported. It is high, since thousands of services and
-/// calls are tested twice a minute.
+/// The log-likelihood ratio from which on a change counts as significant. It is high, since
+/// thousands of services and calls are tested twice a minute.
 pub(crate) const LEAST_SCORE: f64 = 12.0;
-/// The number of standard deviations by which a latency has to exceed [`CERTAIN_FACTOR`].
+/// The number of standard deviations by which the ratio of a latency to its baseline has to exceed
+/// [`CERTAIN_FACTOR`].
 const LEAST_DEVIATIONS: f64 = 5.0;
-/// The factor that a latency has to exceed beyond chance.
+/// The factor by which a latency has to exceed its baseline with statistical certainty. The
+/// measured factor has to reach `LEAST_FACTOR`.
 const CERTAIN_FACTOR: f64 = 1.5;
-/// The factors that replace `LEAST_FACTOR` and `CERTAIN_FACTOR`, in this order, for a steady change
-/// in latency.
+/// The lower factors that replace `LEAST_FACTOR` and `CERTAIN_FACTOR`, in this order, for a latency
+/// change that has lasted for some minutes under a similar load (`Compared::is_steady`).
 const SMALL_FACTORS: (f64, f64) = (1.6, 1.2);
-/// The length of time that the usual totals have to cover to be well known.
+/// The length of time that a baseline has to cover before small latency changes are tested against
+/// it.
 const KNOWN_AFTER_MS: f64 = 10.0 * 60_000.0;
-/// The durations that a steady change may have, in minutes.
+/// How long a latency change has to have lasted, at least and at most, to count as steady, in
+/// minutes. Only steady changes are tested with `SMALL_FACTORS`.
 const STEADY_MINUTES: RangeInclusive<f64> = 4.0..=16.0;
-/// The least number of slower requests in a steady change.
+/// The number of slower requests that a latency change needs to count as steady, and so to be
+/// tested with `SMALL_FACTORS`. The cold starts of a deployment make fewer.
 const STEADY_REQUESTS: f64 = 13.0;
-/// The factor by which the mean has to rise together with the geometric mean.
+/// The factor by which the arithmetic mean latency has to rise too, for a rise of the geometric
+/// mean to count as a change.
 const MEAN_WITH_GEOMETRIC: f64 = 1.2;
-/// The number of requests among which added time has to be spread, so that outliers are no change.
+/// The number of requests over which the latency has to be spread for a rise of its mean to count,
+/// so that a few outliers are not reported as a change.
 const LEAST_SLOW_REQUESTS: f64 = 8.0;
 /// The number of slower requests that a rise of the geometric mean needs. It is lower than for the
 /// mean, since outliers move the geometric mean less.
@@ -60,7 +69,7 @@ pub struct Totals {
     pub squared_logarithms: f64,
 }
 
-/// The totals of a period, and those that show what is usual.
+/// The totals of a period (`now`), and the baseline with which they are compared (`usual`).
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Compared {
     pub(crate) now: Totals,
@@ -197,7 +206,7 @@ impl Compared {
         self.now.requests - self.usual.per_second() * self.now.duration_ms / 1000.0
     }
 
-    /// How clearly the share of failures exceeds the usual one by a factor.
+    /// The log-likelihood ratio that the error rate is more than `factor` times the usual one.
     pub(crate) fn failures_exceed(self, factor: f64) -> f64 {
         let Compared { now, usual } = self;
         let seen = if usual.failures > 0.0 { usual.seen_share_of_failures() } else { 1.0 }
@@ -220,8 +229,9 @@ impl Compared {
         self.has_higher_mean() || self.has_higher_geometric_mean()
     }
 
-    /// Estimates how many of the spans are slower than usual. If all are, their logarithms only
-    /// shift. The fewer they are, the more the logarithms also spread.
+    /// Estimates how many of the spans are slower than usual, from the logarithms of their
+    /// latencies. If all spans are slower, only the mean of the logarithms rises. The fewer are
+    /// slower, the more the variance rises too.
     pub(crate) fn slower_requests(self) -> f64 {
         let Compared { now, usual } = self;
         let shift = (now.geometric_mean_ms() / usual.geometric_mean_ms()).ln().max(0.0).powi(2);
@@ -229,9 +239,10 @@ impl Compared {
         now.seen * shift / (shift + spread).max(f64::MIN_POSITIVE)
     }
 
-    /// Whether a small change can be judged: it has lasted for some minutes, with a request in each,
-    /// and the usual is well known, recent, and had a similar load. It also has more slower requests
-    /// than the cold starts of a deployment make.
+    /// Whether a latency change is steady enough to be reported even if it is small. It has to have
+    /// lasted for some minutes, with a span per minute on average, and to have more slower requests
+    /// than the cold starts of a deployment make. The baseline has to be long enough and recent,
+    /// and to have had a similar load.
     pub(crate) fn is_steady(self) -> bool {
         let Compared { now, usual } = self;
         let minutes = now.duration_ms / 60_000.0;
@@ -295,7 +306,8 @@ impl Compared {
         self.usual.requests > 0.0 && self.now.mean_ms() - self.usual.mean_ms() >= LEAST_ADDED_MS
     }
 
-    /// The standard deviation of the difference of both means, given the variance of one request.
+    /// The standard deviation of the difference between the means of `now` and `usual`, given the
+    /// variance of one request.
     fn deviation_of_difference(self, variance: f64) -> f64 {
         (variance.max(0.1) * (1.0 / self.now.seen + 1.0 / self.usual.seen)).sqrt()
     }

@@ -13,24 +13,29 @@ use crate::subject::{Subject, Target};
 use crate::totals::{Compared, LEAST_FACTOR, Totals};
 
 const EARLIER_DAYS: usize = 7;
-/// The number of spans that an earlier day's hour needs to be used for comparison.
+/// The number of spans that an hour of an earlier day needs to serve as a baseline for today's.
 const LEAST_SPANS: f64 = 100.0;
-/// The number of earlier days with enough spans that a comparison needs.
+/// The number of earlier days with enough spans that are needed to test an hour for a drift.
 const LEAST_DAYS: usize = 2;
-/// The factor by which a drifting hour has to exceed the same hour of every earlier day. A drift
-/// also begins where it first exceeded the usual hour by this factor.
+/// The factor by which an hour's latency or error rate has to exceed that of the same hour on every
+/// earlier day to be suspected of a drift. A drift's start is where it first exceeded the median of
+/// those days by this factor.
 const NEW_HIGH: f64 = 1.2;
-/// The factor by which an hour has to exceed the usual one for a drift to go on.
+/// The factor by which an hour's latency or error rate has to exceed the median of the same hour on
+/// earlier days for a drift to continue.
 const GOES_ON: f64 = 1.5;
 /// The number of hours for which a drift has to have gone on before it is reported.
 const LEAST_HOURS: i64 = 4;
-/// The number of hours by which the start of a drift is searched backwards at most.
+/// How far back the start of a drift is searched at most, in hours.
 const MAX_HOURS: i64 = 4 * 24;
 
-/// The totals of a subject in one hour of the day: on each earlier day, and then today.
+/// The totals of a service or its calls in the same hour of the day: on each of the last seven
+/// days, and then today.
 pub(super) struct SameHours([Totals; EARLIER_DAYS + 1]);
 
-/// Reads the hour that ends at `end`, for all regions of each environment together.
+/// Reads the hour that ends at `end`, and the same hour on each of the last seven days, for all
+/// services and their calls to databases, queues and models. The regions of each environment are
+/// added up.
 pub(super) async fn read_hours(
     aggregates: &dyn Aggregates,
     names: &mut Names,
@@ -82,7 +87,9 @@ impl SameHours {
         self.exceeds(kind, GOES_ON)
     }
 
-    /// The change of this one hour, if it may be the end of a drift.
+    /// Returns today's hour as a change if it may be the latest hour of a drift: its latency or
+    /// error rate is well above the median, exceeds that of every earlier day, and is worth an
+    /// incident.
     pub(super) fn suspect(&self, kind: ChangeKind, end: Timestamp) -> Option<Change> {
         let totals = self.compared(kind)?;
         if !self.exceeds(kind, LEAST_FACTOR) {
@@ -98,8 +105,9 @@ impl SameHours {
     }
 }
 
-/// Extends the change of one hour back to the start of its drift. `None` if it has not lasted long
-/// enough to be a drift. The drift begins after any incident of the subject.
+/// Moves the start of a suspected drift back from its latest hour to the hour in which it began.
+/// Returns `None` if it has not lasted long enough to be a drift. The start never moves into an
+/// earlier incident of the same service.
 pub(super) fn with_start(
     mut change: Change,
     past: &Past,
@@ -118,8 +126,9 @@ pub(super) fn with_start(
     Some(change)
 }
 
-/// Follows a drift to the dependency that has added most, for as long as one drifts too. Returns
-/// that target, and the calls on the way to it.
+/// Finds where a service's drift arises, by following its calls to the dependency that has added
+/// the most latency or failures, for as long as that one drifts too. Returns the service or the
+/// calls at the end, and the caller and callee of each call on the way.
 pub(super) fn root(
     subject: &Subject,
     kind: ChangeKind,

@@ -17,27 +17,33 @@ use crate::incident::{Graph, Group, Record, Root, SliceNames, Symptom, Tracing, 
 use crate::subject::{Slice, Subject, Target};
 use crate::timeline::every;
 
-/// The length of the time from which an examiner learns what is usual, before it reports anything.
+/// How much earlier data a new examiner reads to learn the baselines, before it reports any change.
 pub(crate) const WARM_UP: Millis = Millis::from_mins(90);
-/// The number of steps in an examiner's first read. The steps of one read are a block.
+/// The number of steps in an examiner's first read. The steps that are read together are called a
+/// block.
 const FIRST_BLOCK_STEPS: usize = 10;
 /// The largest number of steps that are read at once.
 const MAX_BLOCK_STEPS: usize = 240;
-/// The points that a row may take in each step, with a margin for more rows in the next read.
+/// The estimated number of points that one result row takes per step, with a margin for more rows
+/// in the next read. It is used to choose how many steps fit into a read of `max_points`.
 const POINTS_PER_STEP: usize = 8;
-/// The number of changes that are traced to their roots in one step. The others wait, and those
-/// with the largest impact go first.
+/// The largest number of changes whose root cause is traced through the call graph in one step.
+/// Those with the largest impact go first, and the others wait.
 const TRACED_PER_STEP: usize = 500;
-/// The number of changes for which the last two weeks are read in one step. The others wait.
+/// The largest number of changes per step that are compared with their last two weeks, which takes
+/// a read for each. The others wait.
 const PASTS_PER_STEP: usize = 16;
-/// The labels of at most so many roots are searched after each block.
+/// The largest number of searches for the labels that account for a change, after each block of
+/// steps that was read.
 const SEARCHES_PER_BLOCK: usize = 8;
 const MAX_SYMPTOMS: usize = 10_000;
-/// The factor by which a dismissed change's impact has to grow before it is judged again, and by
-/// which a symptom's age has to grow before it is traced again.
+/// The growth that triggers a second look at a change. One that was dismissed is judged again when
+/// its impact has grown by this factor. One that is part of an incident has its root cause traced
+/// again when its duration has grown by it.
 const GROWTH: f64 = 1.5;
-/// The number of symptoms that have to begin together, so that further such changes skip the test
-/// for a habit.
+/// The number of changes of one kind that have to begin together in one environment and region to
+/// count as a mass event. Further such changes are reported without testing whether they are a
+/// habit, such as a nightly job.
 const MASS_CHANGES: usize = 10;
 const TOO_MANY_SUBJECTS: &str =
     "some services and calls are not examined, because they do not fit: raise the setting memory";
@@ -46,21 +52,22 @@ const NO_DRIFTS: &str =
 
 /// Finds the changes in a tenant's data step by step, and keeps those that belong to incidents.
 pub(crate) struct Examiner {
-    /// The start of the next step.
+    /// The start of the next step to examine.
     pub(crate) position: Timestamp,
     /// Changes that have ended before this time are not reported.
     reports_from: Timestamp,
-    /// The start of the next read. Near the present it is before the position, for late spans.
+    /// The time at which the next read begins. Near the present it is before `position`, so that
+    /// spans that arrive late are still read.
     read_from: Timestamp,
     block_steps: usize,
-    /// The number of rows in the largest read so far, which sizes the next block. A quiet block
-    /// says nothing about the next one.
+    /// The number of rows in the largest read so far, which determines how many steps the next read
+    /// covers. The latest read would not do, since few rows in it say nothing about the next.
     most_rows: usize,
     max_points: usize,
     tracks: Tracks,
     names: Names,
     symptoms: Vec<Symptom>,
-    /// Whether the last read for drifts was too large.
+    /// Whether the search for drifts is skipped, because its last read exceeded the limits.
     skips_drifts: bool,
 }
 
@@ -72,9 +79,10 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) present: Timestamp,
     pub(crate) gaps: &'a [Gap],
     pub(crate) records: &'a BTreeMap<String, Record>,
-    /// The memory that the examiner's tracks may take.
+    /// The memory limit for the examiner's state of all services and calls (its tracks), in bytes.
     pub(crate) max_bytes: usize,
-    /// In a replay, the examiner that follows the present. `None` for that examiner itself.
+    /// While late data is replayed, the examiner that follows the present. `None` if the running
+    /// examiner is that one.
     pub(crate) live: Option<&'a Examiner>,
 }
 
@@ -218,7 +226,9 @@ impl Examiner {
         }
     }
 
-    /// Copies the changes from their tracks, and drops those that narrower slices now explain.
+    /// Updates each ongoing symptom (a change that is part of an incident) with the latest state of
+    /// its change. Drops the symptoms that are now explained by symptoms in single regions or
+    /// environments.
     fn update_symptoms(&mut self) {
         let tracks = &mut self.tracks;
         self.symptoms.retain_mut(|Symptom { subject, change, is_drift, .. }| {
@@ -237,8 +247,9 @@ impl Examiner {
         });
     }
 
-    /// Makes symptoms of the changes that have become worth an incident, and traces young ones
-    /// again.
+    /// Decides which changes become part of an incident: those that are large enough, and are no
+    /// habit such as a nightly job. It traces each to its root causes and keeps it as a symptom.
+    /// Then it traces the recent symptoms again.
     async fn judge_changes(
         &mut self,
         around: Surroundings<'_>,
@@ -287,8 +298,9 @@ impl Examiner {
         Ok(())
     }
 
-    /// Traces young symptoms to their roots again. The roots of a change become clearer in its
-    /// first minutes, and stay fixed after that.
+    /// Traces the root causes of recently begun symptoms again, with the data that has arrived
+    /// since. The root causes of a change become clearer in its first minutes, and stay fixed after
+    /// that.
     fn trace_again(&mut self, graphs: &mut Graphs, now: Timestamp) {
         let is_due = |symptom: &&Symptom| {
             let [age, traced_age] =
@@ -412,7 +424,9 @@ impl Examiner {
         Ok(())
     }
 
-    /// Names the labels at the roots of the largest incidents that were traced since the last time.
+    /// Searches for the labels that account for the changes at the root causes of the largest
+    /// incidents, and adds them to the incidents' sentences. It handles only changes that have not
+    /// been searched since they were last traced.
     async fn search_labels(&mut self, aggregates: &dyn Aggregates) -> Result<(), SourceError> {
         if self.symptoms.iter().all(|symptom| symptom.description.is_none()) {
             return Ok(());
@@ -433,7 +447,8 @@ impl Examiner {
     }
 }
 
-/// A small cache of call graphs, by slice and period. Changes that begin together share a graph.
+/// A small cache of call graphs, by environment, region and period. Changes that begin together
+/// share a graph.
 #[derive(Default)]
 struct Graphs(BTreeMap<(Slice, Timestamp, Timestamp), Graph>);
 

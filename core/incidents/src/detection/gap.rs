@@ -4,7 +4,8 @@ use serde::Serialize;
 use tributary_time::Timestamp;
 use ts_rs::TS;
 
-/// All times are in milliseconds.
+/// A period in which spans may be missing because an edge was lagging or silent. All times are in
+/// milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, TS)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Gap {

@@ -10,23 +10,29 @@ use crate::change::{Change, ChangeKind};
 use crate::timeline::every;
 use crate::totals::{Compared, LEAST_FACTOR, LEAST_SCORE};
 
-/// The number of earlier days that make a habit. With fewer, an incident would hide the next one.
+/// The number of earlier days on which a change has to have occurred to count as a habit, which is
+/// not reported. With fewer, one incident would hide the next.
 const DAYS_OF_A_HABIT: usize = 3;
-/// How much earlier or later than today a job may have begun.
+/// How much the time of day of an earlier change may differ from today's for both to count as the
+/// same scheduled job.
 const SAME_TIME: Millis = Millis::HOUR;
-/// The length of the time before an earlier change against which that change is measured.
+/// The length of the baseline period against which a change on an earlier day is measured. It ends
+/// where that change begins.
 const BEFORE: Millis = Millis::from_mins(30);
-/// The failures or requests that an earlier change needs, so that it was no chance.
+/// The number of failures or spans that a change on an earlier day needs to be told apart from
+/// chance.
 const LEAST_EVENTS: f64 = 5.0;
-/// While a change is shorter than this, earlier incidents count as a habit too. Otherwise the cold
-/// starts of a service would stay incidents for ever, only because the first ones were.
+/// The duration below which a change counts as brief. For a brief change, earlier occurrences count
+/// toward a habit even if they were reported as incidents. Otherwise the cold starts of a service
+/// would stay incidents for ever, only because the first ones were.
 const BRIEF: Millis = Millis::from_mins(5);
 /// The time before a fall in traffic that is searched for equally low traffic. If there was some,
 /// the fall is only the end of a burst.
 const BURST: Millis = Millis::from_hours(3);
 
-/// Whether a change is a habit of its subject, judged by the subject's past. `had_incident` tells
-/// whether the subject was part of an incident between two times.
+/// Whether a change is a habit, and so no incident: the `past` of the same service or calls shows
+/// it at this time of day or frequently, or it is only the end of a burst of traffic.
+/// `had_incident` tells whether they were part of an incident between two times.
 pub(super) fn is_habit(
     change: &Change,
     past: &Past,
@@ -93,8 +99,9 @@ fn size(kind: ChangeKind, totals @ Compared { now, usual }: Compared) -> f64 {
     }
 }
 
-/// Whether changes began on enough days, and at as many times of the day. A nightly job does not
-/// make the changes of an afternoon usual.
+/// Whether earlier changes, which began at `starts`, occurred on enough different days and at as
+/// many different times of day to be a habit at any time. So a nightly job does not make a change
+/// in the afternoon a habit.
 fn is_frequent(starts: impl Iterator<Item = Timestamp>, length: Millis) -> bool {
     let mut days = BTreeSet::new();
     let mut times = Vec::new();

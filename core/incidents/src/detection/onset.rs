@@ -7,16 +7,17 @@ use crate::change::{Change, ChangeKind, STEP};
 use crate::statistics::Share;
 use crate::totals::{Compared, LEAST_ADDED_MS, LEAST_FACTOR, LEAST_SCORE, Totals};
 
-/// The number of spans that are needed to know what is usual.
+/// The number of spans that a baseline needs before a change can be tested against it.
 const LEAST_USUAL_SPANS: f64 = 10.0;
-/// The number of steps in which requests have to be slow to make a change. One pause of a process
-/// delays all its requests, and is no change.
+/// The number of steps with slow requests that a latency change needs. A single pause of a process
+/// delays all its requests, but does not count as a change.
 const LEAST_SLOW_STEPS: usize = 3;
-/// The error rate from which on the failures of a single step suffice for a change.
+/// The error rate from which on failures count as a change even if they all fall into a single
+/// step.
 const OUTAGE_SHARE: f64 = 0.9;
 const STEPS_PER_MINUTE: usize = (Millis::MINUTE.as_ms() / STEP.as_ms()) as usize;
 
-/// A step with requests.
+/// One detection step that had requests, as input to the search for the start of a change.
 pub(super) struct Step {
     pub(super) start: Timestamp,
     pub(super) totals: Totals,
@@ -51,8 +52,9 @@ pub(super) fn find(
     })
 }
 
-/// Finds a sudden fall of the traffic, with `steady` steady steps on both sides. Traffic also falls
-/// every evening, but slowly. `steps` includes the steps without requests.
+/// Finds a sudden fall in traffic. The rate has to be stable for `steady` steps before and after
+/// it, which excludes the slow fall of every evening. `steps` includes the steps without requests,
+/// and `earlier` has the totals before them.
 pub(super) fn find_drop(
     earlier: Totals,
     steps: &[Totals],
@@ -89,8 +91,9 @@ pub(super) fn find_drop(
         .then(|| Change::new(ChangeKind::Traffic, since, end, sudden))
 }
 
-/// Whether there are more failures without the worst step too. One restart fails the requests that
-/// are under way, and is no change.
+/// Whether the error rate is still raised if the step with the most failures is ignored, or nearly
+/// all requests fail. A single restart fails the requests in flight, but does not count as a
+/// change.
 fn keeps_failing(Compared { now, usual }: Compared, steps: &[Step]) -> bool {
     let by_step = steps.iter().map(|step| step.totals);
     let worst = by_step.max_by(|a, b| a.failures.total_cmp(&b.failures)).unwrap_or_default();
@@ -99,7 +102,7 @@ fn keeps_failing(Compared { now, usual }: Compared, steps: &[Step]) -> bool {
 }
 
 /// Finds the step at which a change has most likely begun. Returns its index, and the totals from
-/// there on beside the usual ones.
+/// that step on together with the baseline before it.
 fn likeliest_start(
     usual: Totals,
     steps: &[Step],
@@ -129,7 +132,8 @@ fn failures_likelihood(totals: Compared) -> f64 {
     if is_higher { totals.failures_exceed(1.0) } else { 0.0 }
 }
 
-/// The log-likelihood ratio if latencies were distributed exponentially.
+/// The log-likelihood ratio for a rise of the mean latency, assuming exponentially distributed
+/// latencies.
 fn mean_likelihood(totals @ Compared { now, usual }: Compared) -> f64 {
     if !may_be_slower(totals) {
         return 0.0;
@@ -139,7 +143,8 @@ fn mean_likelihood(totals @ Compared { now, usual }: Compared) -> f64 {
     usual.exceeds(now, 1.0)
 }
 
-/// The log-likelihood ratio if latencies were distributed log-normally, up to a constant factor.
+/// The log-likelihood ratio for a rise of the geometric mean latency, up to a constant factor,
+/// assuming log-normally distributed latencies.
 fn geometric_mean_likelihood(totals @ Compared { now, usual }: Compared) -> f64 {
     if !may_be_slower(totals) {
         return 0.0;

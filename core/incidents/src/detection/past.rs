@@ -7,7 +7,8 @@ use crate::aggregates::{Aggregates, Names, Query, Row, Targets};
 use crate::subject::Subject;
 use crate::totals::Totals;
 
-/// The length of one step of a subject's past. The shards have summaries of this length.
+/// The resolution at which the last two weeks of a service or its calls are read. The shards have
+/// summaries of this length.
 pub(super) const PAST_STEP: Millis = Millis::from_mins(5);
 const PAST: Millis = Millis::from_hours(14 * 24 + 2);
 
@@ -18,8 +19,8 @@ pub(super) struct Past {
 }
 
 impl Past {
-    /// Reads a subject's two weeks up to `end`. The result has no requests if the subject is too
-    /// large to be read.
+    /// Reads the two weeks before `end` for one service or pair of caller and callee. If the read
+    /// exceeds the limits, the result has no requests.
     pub(super) async fn read(
         aggregates: &dyn Aggregates,
         names: &mut Names,
@@ -52,7 +53,7 @@ impl Past {
         Past { start, sums }
     }
 
-    /// The totals of the steps that begin in a time range, whose ends are rounded down.
+    /// The totals from `start` to `end`. Both times are rounded down to the start of a step.
     pub(super) fn totals(&self, start: Timestamp, end: Timestamp) -> Totals {
         let last = self.sums.len() as i64 - 1;
         // The division rounds a time before the start up, to the same first step.

@@ -13,31 +13,38 @@ use crate::totals::{Compared, LEAST_ADDED_MS, MISSED_REQUESTS, Totals};
 pub(super) const NORMAL_AFTER: Millis = Millis::DAY;
 /// A change that is not part of an incident counts as normal after this time.
 const IGNORED_NORMAL_AFTER: Millis = Millis::HOUR;
-/// The number of steps with requests that a track keeps individually. Changes are searched within
-/// them.
+/// The number of latest steps with requests that are kept individually for each service or pair of
+/// caller and callee. The start of a change is searched among them.
 const RECENT_STEPS: usize = 32;
 pub(super) const RECENT: Millis = STEP.saturating_mul(RECENT_STEPS as i64);
-/// The time constant with which earlier steps fade from the usual totals.
+/// The time constant of the exponential decay with which old steps fade from the baseline.
 const MEMORY_MS: f64 = 30.0 * 60_000.0;
-/// The usual totals fade only while they have more than this many spans.
+/// The number of spans at or below which the baseline stops decaying, so that a service with few
+/// requests keeps one.
 const KEPT_SPANS: f64 = 100.0;
-/// The number of failures below which the usual failures do not fade. Fewer leave the usual error
-/// rate so uncertain that even a tenfold rise could be chance. They are remembered for as long as a
-/// new examiner would read, so that a replay agrees.
+/// The number of failures below which the baseline of the error rate does not decay. Fewer leave
+/// the usual error rate so uncertain that even a tenfold rise could be chance. This applies only
+/// until the baseline covers `WARM_UP`, which is what a new examiner reads, so that a replay gets
+/// the same result.
 const KEPT_FAILURES: f64 = 20.0;
-/// The time for which a service must have had requests before it can stop, or lose them.
+/// How long a service must have had requests before it can be reported as stopped, or as having
+/// less traffic.
 const STEADY: Millis = Millis::from_mins(5);
-/// A service has stopped only after so many times its longest recent pause.
+/// A service counts as stopped only after it has had no requests for this many times its longest
+/// recent pause between requests.
 const PAUSES_UNTIL_STOPPED: f64 = 3.0;
-/// The factor by which a service's longest recent pause fades with each step that has requests.
+/// The factor by which the remembered longest pause between a service's requests decays with each
+/// step that has requests.
 const PAUSE_FADING: f64 = 0.998;
-/// A change starts anew at a step from which on its figure is this many times as high.
+/// The factor by which the error rate or the latency has to jump during a change for the change's
+/// start to be moved to that jump.
 const ESCALATION: f64 = 3.0;
 
 #[derive(Default)]
 pub(super) struct Track {
     recent: VecDeque<Cell>,
-    /// For each aspect, the steps that have left `recent` and show what is usual.
+    /// The baselines for failures, latency and traffic, indexed by `Aspect`. Each is the decaying
+    /// sum of the steps that have left `recent` and had no change in that aspect.
     earlier: [Totals; 3],
     pub(super) changes: Vec<Candidate>,
     /// The start of the first step with requests, and the end of the last one.
@@ -48,24 +55,27 @@ pub(super) struct Track {
     longest_pause_ms: f64,
 }
 
-/// A change, with what the examiner has decided about it.
+/// A detected change, with the examiner's decision on whether it is part of an incident.
 pub(super) struct Candidate {
     pub(super) change: Change,
     pub(super) is_symptom: bool,
-    /// The weight of the change's impact when it was last judged to be no symptom, or 0.
+    /// The weight of the change's impact when it was last judged not to be part of an incident, or
+    /// 0 if it never was.
     pub(super) dismissed_at: f64,
 }
 
-/// The totals of one step, stored as `f32` to halve their size, since there are a million cells.
+/// The totals of one service or pair of caller and callee in one step. They are stored as `f32` to
+/// halve their size, since there can be a million cells.
 #[derive(Clone, Copy)]
 pub(super) struct Cell {
     pub(super) start: Timestamp,
     fields: [f32; Totals::FIELDS],
-    /// A bit for each aspect that has changed in this step.
+    /// One bit for each `Aspect`, which is set if this step is part of a change in it.
     changed: u8,
 }
 
-/// A property of a subject's requests that can change independently of the others.
+/// A property of requests or calls that can change independently of the others, and so has its own
+/// baseline.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Aspect {
     Failures,
@@ -85,8 +95,9 @@ impl Track {
         }
     }
 
-    /// Adds the step after the last one. Only the requests of services are watched for less
-    /// traffic, and only while `is_complete`.
+    /// Adds the next step, updates the open changes with it, and looks for new ones. A fall in
+    /// traffic is looked for only in the requests of a service (`is_service`), and only if no spans
+    /// of the step are missing (`is_complete`).
     pub(super) fn add_step(
         &mut self,
         start: Timestamp,
@@ -123,7 +134,7 @@ impl Track {
         }
     }
 
-    /// Compares a period with the time before it.
+    /// Returns the totals from `since` to `end`, together with the baseline before `since`.
     pub(super) fn compare(&self, since: Timestamp, end: Timestamp) -> Compared {
         let first = self.recent.partition_point(|cell| cell.start < since);
         let mut now: Totals =
@@ -142,7 +153,8 @@ impl Track {
         Compared { now: now.lasting(end - since), usual }
     }
 
-    /// Moves the start of a change to where a much larger one has followed it.
+    /// Moves the start of the change with the index `at` to a later step, if the change became much
+    /// larger there (`ESCALATION`).
     pub(super) fn correct_start(&mut self, at: usize) {
         let change = &self.changes[at].change;
         if change.is_of_traffic() {
@@ -161,7 +173,8 @@ impl Track {
         }
     }
 
-    /// The usual number of requests in a step. It is 0 in the track's first minutes.
+    /// The number of requests per step according to the baseline. It is 0 in the first minutes,
+    /// before any step has left `recent`.
     pub(super) fn usual_per_step(&self) -> f64 {
         self.earlier[Aspect::Traffic as usize].per_second() * STEP.as_secs_f64()
     }
@@ -257,14 +270,15 @@ impl Track {
         self.changes.iter().any(|known| Aspect::for_kind(known.change.kind) == aspect)
     }
 
-    /// The usual totals of an aspect, from all steps before the recent step with the index
-    /// `before`.
+    /// The baseline for failures, latency or traffic just before the step with the index `before`
+    /// in `recent`.
     fn usual(&self, aspect: Aspect, before: usize) -> Totals {
         let usual = self.recent.range(..before).filter(|cell| cell.is_usual(aspect));
         self.earlier[aspect as usize] + usual.map(Cell::totals).sum()
     }
 
-    /// Whether the latest step can be part of a change. This spares most steps the search.
+    /// Whether the latest step has a higher error rate or latency than the baseline. This cheap
+    /// test spares most steps the search for the start of a change.
     fn is_suspicious(&self, aspect: Aspect, latest: Totals) -> bool {
         let earlier = self.earlier[aspect as usize];
         match aspect {
@@ -341,8 +355,9 @@ impl Cell {
         self.changed & 1 << aspect as u8 != 0
     }
 
-    /// Whether this step shows what is usual for an aspect. A step with more failures does not show
-    /// the usual latency, since requests that fail may be much faster.
+    /// Whether this step may count toward the baseline of an aspect, because it has no change in
+    /// it. A step with a rise in failures does not count for latency either, since requests that
+    /// fail may be much faster.
     fn is_usual(&self, aspect: Aspect) -> bool {
         !(self.has_changed(aspect)
             || (aspect == Aspect::Latency && self.has_changed(Aspect::Failures)))

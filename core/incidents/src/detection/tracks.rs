@@ -13,16 +13,19 @@ use crate::incident::{Call, Graph};
 use crate::subject::{Slice, Subject, Target};
 use crate::totals::Totals;
 
-/// The longest time for which a subject's steps wait because its spans are always late, as they are
-/// behind a Collector that samples whole traces.
+/// The longest time by which the examination of a service or its calls is delayed because their
+/// spans always arrive late, as they do behind a Collector with tail sampling.
 pub(crate) const MAX_DELAY: Millis = STEP.saturating_mul(6);
-/// A step counts as arrived once it has this share of the usual requests.
+/// The share of its usual requests that a step needs to count as arrived, when the delay of a
+/// service's spans is measured.
 const ARRIVED_SHARE: f64 = 2.0 / 3.0;
-/// A subject without requests is forgotten after this time.
+/// The time without requests after which the state of a service or its calls is forgotten.
 const IDLE: Millis = Millis::from_hours(3);
-/// The address of a new pod has got its name within this time, or belongs to a foreign host.
+/// The time within which the address of a new pod is expected to be mapped to its service. An
+/// address that is still unnamed after it counts as an external host.
 const NAMING: Millis = Millis::from_mins(30);
-/// A change is redundant if the changes of narrower slices have more than this share of its impact.
+/// The share of a change's impact above which the changes in single regions or environments explain
+/// it. The change in their sum is then not reported too.
 const EXPLAINED_SHARE: f64 = 2.0 / 3.0;
 const TRACK_BYTES: usize = 2048;
 
@@ -30,29 +33,33 @@ pub(super) struct Tracks {
     by_target: BTreeMap<Target, Vec<Sliced>>,
     count: usize,
     max_count: usize,
-    /// Whether a subject was left out since `max_count` was set.
+    /// Whether a service or its calls went unexamined for lack of memory since `max_count` was last
+    /// set.
     pub(super) is_full: bool,
-    /// The narrowest slices, each with the end of its latest step with requests.
+    /// The combinations of one environment and one region that have had requests, each with the end
+    /// of its latest step with requests.
     slices: BTreeMap<Slice, Timestamp>,
-    /// Whether the tenant has several environments. Only then is there a slice for all of them
-    /// together, which would otherwise repeat the single one.
+    /// Whether the tenant has several environments. Only then is their sum examined too, which
+    /// would otherwise repeat the single one.
     pub(super) has_environments: bool,
-    /// Whether the tenant has several regions. Only then are there slices for all regions together.
+    /// Whether the tenant has several regions. Only then is the sum of each environment's regions
+    /// examined too.
     pub(super) has_regions: bool,
-    /// The requests of all services that were added to their tracks, by the start of their step.
+    /// The number of requests of all services that were examined, by the start of their step.
     pub(super) requests: BTreeMap<Timestamp, f64>,
 }
 
-/// The track of a target in one slice.
+/// The detection state (the track) of a service or of the calls between two nodes, in one
+/// environment and region or in a sum of them.
 struct Sliced {
     slice: Slice,
     track: Track,
-    /// The steps that were read and not yet added, the latest first.
+    /// The steps that were read but not yet added to `track`, the latest first.
     waiting: Vec<Cell>,
-    /// The start of the step that is added next.
+    /// The start of the next step to add to `track`.
     next_start: Timestamp,
-    /// How far the track stays behind the present: the shortest delay with which a step has
-    /// arrived.
+    /// How far the examination stays behind the present, to wait for spans that are always late. It
+    /// is the shortest delay with which a step's spans have arrived so far.
     delay: Millis,
 }
 
@@ -70,7 +77,8 @@ impl Tracks {
         }
     }
 
-    /// Sets the approximate memory limit of the tracks, beyond which new subjects get no track.
+    /// Sets the approximate memory limit. Beyond it, new services and calls get no detection state,
+    /// and so are not examined.
     pub(super) fn limit(&mut self, max_bytes: usize) {
         self.max_count = max_bytes / TRACK_BYTES;
         self.is_full = false;
@@ -90,7 +98,8 @@ impl Tracks {
         }
     }
 
-    /// Drops the steps that were not added, and forgets the subjects that have ended.
+    /// Drops the steps that were read but not examined, and forgets the services and calls that
+    /// have no change and have had no requests for `IDLE`.
     pub(super) fn tidy(&mut self, now: Timestamp) {
         self.by_target.retain(|_, target_tracks| {
             target_tracks.retain_mut(|Sliced { track, waiting, .. }| {
@@ -103,7 +112,9 @@ impl Tracks {
         self.count = self.by_target.values().map(Vec::len).sum();
     }
 
-    /// Keeps a row's steps until they are added. Its first step begins at `start`.
+    /// Buffers the steps of one row of a read until `add_step` examines them, both for the row's
+    /// own environment and region and for the sums that include it. The step with index 0 begins at
+    /// `start`.
     pub(super) fn load(&mut self, start: Timestamp, Row { slice, target, steps }: Row<'_>) {
         let Some((last, _)) = steps.last() else { return };
         self.note_slice(slice, start + (*last as i64 + 1) * STEP);
@@ -133,7 +144,7 @@ impl Tracks {
         }
     }
 
-    /// Learns from the loaded steps how late the spans of each subject are.
+    /// Measures from the buffered steps how late the spans of each service and of its calls arrive.
     pub(super) fn measure_delays(&mut self, present: Timestamp) {
         for Sliced { track, waiting, delay, .. } in self.by_target.values_mut().flatten() {
             let least = ARRIVED_SHARE * track.usual_per_step();
@@ -143,8 +154,9 @@ impl Tracks {
         }
     }
 
-    /// Adopts the delays that `others` have measured for longer. A service that has just stopped
-    /// would otherwise seem to be one whose spans are always late.
+    /// Takes over the delays of spans from `others`, which have measured them for longer, wherever
+    /// those are shorter. A service that has just stopped would otherwise seem to be one whose
+    /// spans are always late.
     pub(super) fn adopt_delays(&mut self, others: &Tracks) {
         for (target, target_tracks) in &mut self.by_target {
             for other in others.by_target.get(target).into_iter().flatten() {
@@ -155,7 +167,9 @@ impl Tracks {
         }
     }
 
-    /// Adds one step to each track that needs it, and that need not wait for it.
+    /// Examines the buffered step that begins at `start` for all services and calls. It skips those
+    /// that already have this step, and those whose spans usually arrive too late to be there at
+    /// `present`.
     pub(super) fn add_step(&mut self, start: Timestamp, present: Timestamp, gaps: &[Gap]) {
         let end = start + STEP;
         let gaps: Vec<_> = gaps.iter().filter(|gap| gap.overlaps(start, end)).collect();
@@ -185,7 +199,8 @@ impl Tracks {
         *self.requests.entry(start).or_default() += requests;
     }
 
-    /// The open changes that `is_wanted` accepts, with their subjects.
+    /// Lists the ongoing changes that `is_wanted` accepts, each with the service or calls,
+    /// environment and region that has it.
     pub(super) fn candidates(
         &self,
         is_wanted: impl Fn(&Candidate) -> bool,
@@ -204,7 +219,8 @@ impl Tracks {
         found
     }
 
-    /// Finds the track that has a change, and the index of the change in that track.
+    /// Looks up a change by its kind and start. Returns the detection state of `subject`, and the
+    /// index of the change in its `changes`.
     pub(super) fn find(
         &mut self,
         subject: &Subject,
@@ -219,7 +235,8 @@ impl Tracks {
         Some((track, at))
     }
 
-    /// Whether a change only repeats those of narrower slices that `counts` accepts.
+    /// Whether a change in a sum of regions or environments only repeats the changes in its parts,
+    /// which then have most of its impact. Only the changes that `counts` accepts are considered.
     pub(super) fn is_explained(
         &self,
         Subject { slice, target }: &Subject,
@@ -251,15 +268,16 @@ impl Tracks {
             .any(|sliced| !sliced.track.changes.is_empty())
     }
 
-    /// The targets that are calls of a service.
+    /// The calls that a service makes, as one target for each callee.
     pub(super) fn calls_of(&self, service: &str) -> impl Iterator<Item = &Target> {
         self.by_target.keys().filter(
             move |target| matches!(target, Target::Calls { caller, .. } if caller.name == service),
         )
     }
 
-    /// Compares all services and calls of a slice with the time before `since`. A service that
-    /// runs only in other slices is taken from the widest one, so that calls to it can be followed.
+    /// Builds the call graph of an environment and region, with the totals from `since` to `end`
+    /// and their baselines. A service that runs only elsewhere is included with the totals of a sum
+    /// of regions or environments, so that calls to it can be followed.
     pub(super) fn graph(&self, slice: &Slice, since: Timestamp, end: Timestamp) -> Graph {
         let mut services = BTreeMap::new();
         let mut foreign = BTreeSet::new();
@@ -297,7 +315,7 @@ impl Tracks {
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        /// About the size of a target or a slice with its names.
+        /// The estimated memory of one key of `by_target`, including its names.
         const NAMES_BYTES: usize = 128;
         let target_bytes = |target_tracks: &Vec<Sliced>| {
             let tracks: usize = target_tracks.iter().map(|sliced| sliced.track.heap_bytes()).sum();
@@ -318,8 +336,8 @@ impl Tracks {
         }
     }
 
-    /// Returns whether there are slices for all environments together, and for all regions
-    /// together.
+    /// Returns whether the sum of all environments is examined, and whether the sums of all regions
+    /// are.
     pub(super) fn kinds_of_slices(&self) -> (bool, bool) {
         (self.has_environments, self.has_regions)
     }

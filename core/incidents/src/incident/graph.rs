@@ -9,18 +9,20 @@ use tributary_time::Millis;
 use crate::change::ChangeKind;
 use crate::totals::Compared;
 
-/// The call graph of a slice, with the totals of one period and of the time before it.
+/// The services of an environment and region and the calls between them, each with its totals in
+/// one period and its baseline before it.
 pub(crate) struct Graph {
     pub(crate) services: BTreeMap<String, Compared>,
     /// All calls, sorted by the caller's name.
     calls: Vec<Call>,
     /// The indexes of the calls, sorted by the callee's name.
     by_callee: Vec<usize>,
-    /// For each callee, the milliseconds and the failures that its calls have added.
+    /// For each callee, the latency in milliseconds and the failures that the calls to it have
+    /// beyond their baselines.
     added_by_calls: BTreeMap<String, [f64; 2]>,
 }
 
-/// All calls from one node to another.
+/// An edge of the call graph: all calls from one service or queue to one callee.
 pub(crate) struct Call {
     pub(crate) caller: Node,
     pub(crate) callee: Node,
@@ -67,7 +69,8 @@ impl Graph {
         self.calls[self.range_of(caller)].iter()
     }
 
-    /// The totals of a service, which are zero if it has no requests.
+    /// The totals of a service's requests and their baseline. Both are zero if the graph lacks the
+    /// service.
     pub(crate) fn compare(&self, service: &str) -> Compared {
         self.services.get(service).copied().unwrap_or_default()
     }
@@ -77,9 +80,11 @@ impl Graph {
         start..self.calls.partition_point(|call| *call.caller.name <= *caller)
     }
 
-    /// Adds calls to a new address to those to the service that the caller calls that much less.
-    /// Returns the call if there is no such service. This is needed because the pods of a new
-    /// version get their names only within minutes.
+    /// Merges the calls to a new, unnamed address into the calls to the service that is likely
+    /// behind it: the one to which the same caller has lost the most calls, if those are more than
+    /// half as many as the new ones. Returns `new` if there is no such service. This is needed
+    /// because it takes minutes until the addresses of a new version's pods are mapped to their
+    /// service.
     fn add_to_likely_callee(&mut self, new: Call) -> Option<Call> {
         let caller = self.compare(&new.caller.name);
         let range = self.range_of(&new.caller.name);
@@ -101,7 +106,8 @@ impl Call {
     }
 }
 
-/// The added milliseconds for `Slow`, and the added failures for all other kinds.
+/// What `totals` have beyond their baseline: the added latency in milliseconds for `Slow`, and the
+/// added failures for all other kinds.
 pub(super) fn added(totals: Compared, kind: ChangeKind) -> f64 {
     if kind == ChangeKind::Slow { totals.added_ms() } else { totals.added_failures() }
 }

@@ -13,33 +13,37 @@ use crate::change::{ChangeKind, Impact, Phase, STEP};
 use crate::subject::{Slice, Target};
 use crate::text::{self, percent};
 
-/// A change of the same kind continues an incident if it begins within this time after its end.
+/// The time after an incident's end within which a new change with the same root cause and kind
+/// reopens it, instead of starting another.
 const REOPENED_WITHIN: Millis = Millis::from_mins(5);
-/// An incident is **widespread** if so many services are roots of changes that began together.
-/// Fewer can be faults that have only their time in common.
+/// The number of services that make one **widespread** incident if each is the root cause of a
+/// change, and these changes began together. Fewer can be independent faults that happen to
+/// coincide.
 const MANY_ROOTS: usize = 10;
-/// The number of roots that make an incident widespread if they have nearly all requests of their
-/// slice themselves.
+/// The lower number of root-cause services that suffices for a widespread incident if they serve
+/// nearly all requests of their environment and region.
 const SEVERAL_ROOTS: usize = 5;
 const NEARLY_ALL: f64 = 0.9;
-/// The number of roots that make an incident widespread in one of several regions, if they affect
-/// half of its requests and are no roots in the other regions.
+/// The lower number of root-cause services that suffices for a widespread incident in one of
+/// several regions. They have to affect half of the region's requests, and must not be root causes
+/// in the other regions.
 const FEW_ROOTS: usize = 3;
 /// The time after the start of a widespread incident within which further changes join it. The
 /// change of a service with few requests may seem to begin this much later.
 const SPREADING: Millis = Millis::from_mins(15);
-/// The times of an incident are those of the symptoms with at least this share of the largest
-/// impact. The others have too few requests for exact times.
+/// The share of the largest impact of its kind that a change needs to determine its incident's
+/// start and end. Smaller changes have too few requests for exact times.
 const MAJOR_SHARE: f64 = 0.25;
-/// The largest number of symptoms in one record.
+/// The largest number of symptoms (changes with their root causes) that are stored in one
+/// incident's record.
 pub(crate) const MAX_KEPT_SYMPTOMS: usize = 100;
 const MAX_SERVICES: usize = 1000;
 const MAX_CALLS: usize = 200;
 const MAX_REGIONS: usize = 200;
 
-/// The symptoms that make up one incident.
+/// The symptoms (changes with their root causes) that make up one incident.
 pub(crate) struct Group<'a> {
-    /// The symptoms with their indexes, the earliest first.
+    /// The symptoms, each with its index in the list that was grouped, the earliest first.
     members: Vec<(usize, &'a Symptom)>,
     environment: Option<&'a str>,
     last_seen: Timestamp,
@@ -91,19 +95,21 @@ fn join_widespread(mut groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
     joined
 }
 
-/// What the symptoms of some groups have in one slice.
+/// The evidence for a widespread incident in one environment and region, collected from incidents
+/// that began together.
 #[derive(Default)]
 struct SliceSymptoms<'a> {
-    /// The names of the services that are roots.
+    /// The names of the services that are root causes.
     roots: BTreeSet<&'a str>,
-    /// The share of the slice's requests that each affected target usually has.
+    /// For each affected service, its usual share of all requests in this environment and region.
+    /// Calls have the share 0.
     shares: BTreeMap<&'a Target, f64>,
-    /// Whether the slice is one of several regions.
+    /// Whether this is a single region of a tenant that has several.
     is_region: bool,
 }
 
-/// The slices in which enough of `groups` have their roots in services to make a widespread
-/// incident.
+/// Returns the environments and regions in which enough services are root causes of the incidents
+/// in `groups` to join them into one widespread incident.
 fn widespread_slices<'a: 'b, 'b>(groups: impl Iterator<Item = &'b Group<'a>>) -> Vec<Slice> {
     let mut slices = BTreeMap::<&Slice, SliceSymptoms<'_>>::new();
     for group in groups {
@@ -142,13 +148,14 @@ impl<'a> Group<'a> {
         self.members.iter().map(|(at, _)| *at)
     }
 
-    /// Whether the group is closed for good: no change that is found after `time` can join it.
+    /// Whether the incident is closed for good: it has ended, and no change that is found after
+    /// `time` can join it.
     pub(crate) fn is_final(&self, time: Timestamp) -> bool {
         !self.is_open() && self.last_seen + REOPENED_WITHIN + SPREADING < time
     }
 
-    /// The indexes of the symptoms whose sentences describe the incident: that of the first root,
-    /// and if that root fails, also that of its latency.
+    /// The indexes of the symptoms whose sentences make up the incident's text: the one with the
+    /// main root cause and, if that has failures, also one about its higher latency.
     pub(crate) fn described(&self) -> Vec<usize> {
         self.described_members().map(|(at, _)| at).collect()
     }
@@ -248,8 +255,9 @@ impl<'a> Group<'a> {
         self.symptoms().any(|symptom| symptom.change.is_open())
     }
 
-    /// Whether a symptom with the same root belongs to this incident. A service that stops after it
-    /// was slow has a second incident, with its own start.
+    /// Whether a symptom with the same root cause belongs to this incident, judged by its
+    /// environment and its times. A service that stops after it was slow has a second incident,
+    /// with its own start.
     fn is_continued_by(&self, symptom: &Symptom) -> bool {
         let since = symptom.change.since;
         let overlaps = since + STEP < self.last_seen || symptom.change.last_seen <= self.last_seen;
@@ -282,7 +290,9 @@ impl<'a> Group<'a> {
         first.into_iter().chain(slow)
     }
 
-    /// The impact on each target. Slices overlap, so only those of one kind are added up.
+    /// The incident's impact on each service and on each pair of caller and callee. A region also
+    /// counts in its environment and in the sum of all environments. So the impacts are added up
+    /// for each of these three levels, and the largest sum is taken.
     fn impacts(&self) -> BTreeMap<&'a Target, Impact> {
         let mut sums = BTreeMap::<&Target, [Impact; 3]>::new();
         for symptom in self.symptoms() {
@@ -295,8 +305,9 @@ impl<'a> Group<'a> {
         sums.into_iter().map(|(target, sums)| (target, largest(sums))).collect()
     }
 
-    /// The impact of the incident: that of all calls to the root, or of the service that is hit
-    /// hardest. So a failure that passes through several services counts once.
+    /// The impact of the incident: that on all calls to its root cause together, or on the service
+    /// that is hit hardest, whichever is larger. So a failure that passes through several services
+    /// counts once.
     fn impact(&self) -> Impact {
         let root = self.first().root.name();
         let mut at_root = Impact::default();
@@ -356,7 +367,8 @@ impl<'a> Group<'a> {
         text + &sentences.join(" ")
     }
 
-    /// A sentence about the other services that have this kind of change. It may be empty.
+    /// Writes the sentence that says how much of the added latency or failures of other services
+    /// the root cause accounts for. It is empty if no other service has this kind of change.
     fn spread(&self, incident: &Incident, kind: ChangeKind) -> String {
         let mut others: Vec<_> = self.symptoms().filter(|symptom| {
             let is_other =

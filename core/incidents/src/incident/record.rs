@@ -13,7 +13,8 @@ use crate::change::{ChangeKind, Impact};
 use crate::reader::Period;
 use crate::subject::{ENVIRONMENTS, REGION, Slice, Target};
 
-/// An incident as it is stored, with the symptoms from which an examiner can resume it.
+/// An incident as it is stored. Besides what the API shows, it has the single changes (symptoms),
+/// so that detection can resume the incident after a restart.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
     pub incident: Incident,
@@ -23,46 +24,49 @@ pub struct Record {
     pub(crate) symptoms: Vec<Symptom>,
 }
 
-/// All times are in milliseconds.
+/// An automatically detected problem: related changes in the failures, latency or traffic of one or
+/// more services. All times are in milliseconds.
 #[derive(Clone, Debug, PartialEq, Serialize, TS)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Incident {
     pub id: String,
-    /// The service in which it arises, or at whose calls.
+    /// The service in which the incident originates, or whose calls to a dependency are the origin.
     pub service: String,
     /// The service, database, queue, model or host that is at fault. For a widespread incident it
     /// is the region, or "many services".
     pub root: String,
     pub root_kind: PeerKind,
     pub kind: ChangeKind,
-    /// Whether it has built up over hours.
+    /// Whether the incident has built up gradually over hours.
     pub is_drift: bool,
-    /// Whether many services have changed together, without a root among them.
+    /// Whether many services have changed at the same time, and none of them is the root cause.
     pub is_widespread: bool,
     pub state: IncidentState,
     #[ts(as = "i64")]
     #[cfg_attr(feature = "schema", schemars(with = "i64"))]
     pub since: Timestamp,
-    /// `None` while it goes on.
+    /// When the incident ended. It is null while the incident is ongoing.
     #[ts(as = "Option<i64>")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<i64>"))]
     pub until: Option<Timestamp>,
-    /// The time up to which the data had been examined when it was found.
+    /// The time up to which the data had been examined when the incident was detected.
     #[ts(as = "i64")]
     #[cfg_attr(feature = "schema", schemars(with = "i64"))]
     pub found_at: Timestamp,
-    /// `None` if it shows only in all environments together. Spans without one have the empty name.
+    /// The deployment environment in which the incident is visible. It is null if the incident is
+    /// visible only in the total of all environments, and empty for spans without an environment.
     pub environment: Option<String>,
-    /// The regions in which it shows. There are none if it shows only in all together.
+    /// The regions in which the incident is visible. The list is empty if it is visible only in the
+    /// total of all regions.
     pub regions: BTreeSet<String>,
-    /// All services that it affects.
+    /// All services that the incident affects.
     pub services: BTreeSet<String>,
-    /// The caller and the callee of each call along which it spreads.
+    /// The calls along which the incident spreads, each as a pair of caller and callee.
     pub calls: BTreeSet<[String; 2]>,
     pub impact: Impact,
     pub text: String,
-    /// What was corrected after it had been found, the latest last.
+    /// The corrections made to the incident since it was detected, the oldest first.
     pub revisions: Vec<Revision>,
 }
 
@@ -72,9 +76,10 @@ pub struct Incident {
 pub enum IncidentState {
     Ongoing,
     Ended,
-    /// It has lasted for so long that it counts as normal.
+    /// The incident has lasted for so long that its level counts as the new normal.
     Normal,
-    /// It was a mistake, or is part of another incident. Its last revision says which.
+    /// The incident was a false positive, or is part of another incident. Its last revision says
+    /// which.
     Withdrawn,
 }
 
@@ -95,21 +100,24 @@ pub struct ChangeSummary {
     /// The id of the incident.
     pub incident: String,
     pub service: String,
-    /// `None` for the service's own requests.
+    /// The service or dependency that was called, if the change is in outgoing calls. It is null
+    /// for a change in the service's own requests.
     pub callee: Option<String>,
-    /// `None` stands for all environments, or all regions.
+    /// The deployment environment of the change. Null means all environments, as a null `region`
+    /// means all regions.
     pub environment: Option<String>,
     pub region: Option<String>,
     pub kind: ChangeKind,
     #[ts(as = "i64")]
     #[cfg_attr(feature = "schema", schemars(with = "i64"))]
     pub since: Timestamp,
-    /// `None` while it goes on.
+    /// When the change ended. It is null while the change is ongoing.
     #[ts(as = "Option<i64>")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<i64>"))]
     pub until: Option<Timestamp>,
-    /// The figure since its start, and before: a share of failures, a mean in milliseconds, or
-    /// requests per second.
+    /// The measured value since the change began, whose baseline is `usual`. Depending on `kind`,
+    /// it is the share of failed requests, the mean duration in milliseconds, or requests per
+    /// second.
     pub now: f64,
     pub usual: f64,
     pub impact: Impact,
@@ -124,7 +132,7 @@ impl Record {
         self.incident.state == IncidentState::Withdrawn
     }
 
-    /// The end of the latest step that had a change.
+    /// The end of the latest step in which any of the incident's changes was visible.
     pub fn last_seen(&self) -> Timestamp {
         let ends = self.symptoms.iter().map(|symptom| symptom.change.last_seen);
         ends.max().unwrap_or(self.incident.since)
@@ -134,14 +142,15 @@ impl Record {
         self.incident.since < end && self.incident.until.is_none_or(|until| until > start)
     }
 
-    /// Whether a node is the incident's root, is affected by it, or passes it on.
+    /// Whether a service or dependency is the incident's root cause, is affected by it, or is on
+    /// the call path between the two.
     pub fn involves(&self, node: &str) -> bool {
         let Incident { root, services, calls, .. } = &self.incident;
         root == node || services.contains(node) || calls.iter().flatten().any(|name| name == node)
     }
 
-    /// Whether the matchers on environments and regions select one of the incident's symptoms.
-    /// Matchers on other labels are ignored.
+    /// Whether one of the incident's changes is in an environment and region that the matchers
+    /// select. Matchers on other labels are ignored.
     pub fn is_selected(&self, matchers: &[Matcher]) -> bool {
         self.symptoms.iter().any(|symptom| selects(matchers, &symptom.subject.slice))
     }
@@ -157,8 +166,8 @@ impl Record {
         self.largest_symptom_of(service).map_or(0.0, |symptom| symptom.impact().weight())
     }
 
-    /// The incident as it is shown for one service. The text of a widespread incident then begins
-    /// with the root of that service's change.
+    /// Returns the incident as it is shown for one service. A widespread incident then names the
+    /// root cause of that service's change, and its text begins with it.
     pub(crate) fn for_service(&self, service: &str) -> Incident {
         let mut incident = self.incident.clone();
         if let Some(Symptom { root, sentence, .. }) = self.largest_symptom_of(service)

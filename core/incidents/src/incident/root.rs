@@ -6,8 +6,9 @@ use tributary_query::Node;
 use crate::change::ChangeKind;
 use crate::subject::Target;
 
-/// The service or the calls in which a change arises, and the kind of change there. Calls with the
-/// kind `Traffic` mean that the caller makes more of them, so the caller is at fault.
+/// The root cause of a change: the service or the calls in which it arises, and the kind of change
+/// there. Calls with the kind `Traffic` mean that the caller makes more of them, so the caller is
+/// at fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Root {
     pub(crate) target: Target,
@@ -24,13 +25,14 @@ impl Root {
         self.node().map_or(PeerKind::Service, |node| node.kind)
     }
 
-    /// The service in which the change arises, or at whose calls.
+    /// The service that is at fault. If a database, queue, model or host is at fault, this is the
+    /// service whose spans record the calls.
     pub(crate) fn service(&self) -> &str {
         if self.node_kind() == PeerKind::Service { self.name() } else { self.target.service() }
     }
 
-    /// The sort key that picks the root which describes an incident best: the lowest one. A node's
-    /// own spans say more than what its callers see.
+    /// The sort key that picks which of several root causes describes an incident: the lowest wins.
+    /// A change in a service's own spans says more than one that its callers see.
     pub(crate) fn rank(&self) -> (u8, ChangeKind) {
         match (&self.target, self.kind) {
             (Target::Calls { .. }, ChangeKind::Traffic) => (0, self.kind),

@@ -21,17 +21,19 @@ pub(crate) struct SliceNames {
     pub(crate) has_regions: bool,
 }
 
-/// The facts from which the sentence about the root of an incident is written.
+/// The facts from which the sentence about an incident's root cause is written.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Description {
     root: Root,
-    /// The slice, as in " in eu-1".
+    /// The text that names the environment and region, as in " in eu-1". It may be empty.
     place: String,
     period: Period,
     pub(super) totals: Compared,
-    /// For calls, the requests of the node that is at fault, if it sends spans.
+    /// The totals of the faulty service's own requests, if the root cause was found in calls.
+    /// `None` if it was found in a service, or if the faulty node sends no spans.
     requests: Option<Compared>,
-    /// A sentence about other candidates for the root. It may be empty.
+    /// A sentence that lists the candidates for the root cause if the evidence is close. It is
+    /// empty otherwise.
     pub(super) candidates: String,
 }
 
@@ -46,8 +48,9 @@ impl SliceNames {
 }
 
 impl Description {
-    /// Describes a root in the period of `change`, which is the change of a symptom. The root's own
-    /// change may be too small to be found.
+    /// Collects the facts about a root cause in the period of `change`, the change that was traced
+    /// to it. That period is used because the root cause's own change may be too small to be
+    /// detected.
     pub(super) fn new(
         graph: &Graph,
         origin: Origin<'_>,
@@ -63,7 +66,8 @@ impl Description {
         Description { root, place, period, totals, requests, candidates: String::new() }
     }
 
-    /// The question whose answer names the labels of the change.
+    /// The input for the search for the labels that account for the root cause's failures or
+    /// latency. `None` for a change in traffic.
     pub(crate) fn question(&self) -> Option<Question> {
         let kind = self.root.kind;
         matches!(kind, Slow | Failures)
@@ -157,7 +161,8 @@ impl Description {
     }
 }
 
-/// Writes the sentence about a drift. The totals are those of the root in the latest hour.
+/// Writes the sentence about a drift, a slow rise of the latency or error rate. The totals are
+/// those of its root cause in the latest hour.
 pub(super) fn drift(
     root: &Root,
     place: &str,
@@ -185,14 +190,16 @@ pub(super) fn retries(graph: &Graph, call: &Call) -> Option<String> {
     Some(format!("{} retries its calls to {callee}: it makes {per_request}.", call.caller.name))
 }
 
-/// A sentence about the likeliest roots with their shares, if there are several.
+/// Writes a sentence that lists the likeliest root causes with their shares of the change. `None`
+/// unless there are several.
 pub(super) fn candidates<'a>(roots: impl Iterator<Item = (&'a str, f64)>) -> Option<String> {
     let named: Vec<_> = roots.map(|(name, share)| format!("{name} ({})", percent(share))).collect();
     let list = text::list(&named.iter().map(String::as_str).collect::<Vec<_>>(), "roots");
     (named.len() > 1).then(|| format!(" The evidence is close: the candidates are {list}."))
 }
 
-/// Which requests or calls have changed, as in " of calls to postgres in eu-1".
+/// Writes the phrase that says which requests or calls have changed, as in " of calls to postgres
+/// in eu-1".
 fn subject(root: &Root, only_operation: Option<&str>, place: &str) -> String {
     match (&root.target, only_operation) {
         (Target::Service(_), _) => place.into(),
@@ -206,7 +213,8 @@ fn subject(root: &Root, only_operation: Option<&str>, place: &str) -> String {
     }
 }
 
-/// A sentence about the requests that account for the change, if not all do.
+/// Writes a sentence about the labels that account for the change, with their share of it. It is
+/// empty if no labels stand out.
 fn labels(cause: Option<&Cause>) -> String {
     let Some(cause) = cause.filter(|cause| !cause.selection.is_empty()) else {
         return String::new();

@@ -13,19 +13,21 @@ use crate::totals::Compared;
 
 /// Changes have begun together if their starts differ by at most this time.
 pub(super) const TOGETHER: Millis = Millis::from_mins(2);
-/// Slow calls are not reported while they add less than this share to the latency of their caller.
+/// The share by which slow calls have to raise their caller's mean latency to be reported.
 const LEAST_ADDED_LATENCY: f64 = 0.2;
-/// Calls are reported anyway if they take this many times as long as usual, and at least
-/// `NOTICED_MS`. The caller's mean may be that of other routes, which wait for a model.
+/// The slowdown factor from which on calls are reported even if they add little to their caller's
+/// mean latency, provided that they take at least `NOTICED_MS`. That mean may be dominated by other
+/// routes, which wait for a model.
 const FAR_SLOWER: f64 = 10.0;
 const NOTICED_MS: f64 = 100.0;
-/// A root is named as a candidate if it has at least this fraction of the largest root's share.
+/// The fraction of the main root cause's share of a change that another root cause needs to be
+/// named as a candidate.
 const CLOSE: f64 = 0.5;
 const MAX_CANDIDATES: usize = 3;
-/// The share that a further root of a change needs.
+/// The share of a change that a second or further root cause has to account for to be reported too.
 const SECOND_SHARE: f64 = 0.3;
-/// A change counts as a side effect of a neighbouring service's change if that has at least this
-/// many times its impact.
+/// A change counts as a side effect of the change in a caller or callee if the latter has at least
+/// this many times its impact.
 const SIDE_EFFECT_FACTOR: f64 = 5.0;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -34,28 +36,34 @@ pub(crate) struct Symptom {
     pub(crate) change: Change,
     pub(crate) is_drift: bool,
     pub(crate) root: Root,
-    /// The share of the change that the root accounts for.
+    /// The share of the change that `root` accounts for. A change with several root causes has one
+    /// symptom for each.
     pub(crate) share: f64,
-    /// The caller and the callee of each call between the subject and the root.
+    /// The caller and the callee of each call on the way from `subject` to the root cause.
     pub(crate) path: Vec<[String; 2]>,
-    /// The share of its slice's requests that the subject usually has. It is 0 for calls.
+    /// The service's usual share of all requests in its environment and region. It is 0 if the
+    /// subject is calls.
     pub(crate) share_of_slice: f64,
-    /// The end of the step in which it was found.
+    /// The end of the step in which the change was found to be part of an incident.
     pub(crate) found_at: Timestamp,
-    /// The sentence that says what has happened at the root. It is empty for a side effect.
+    /// The sentence that says what has happened at the root cause. It is empty if this change is
+    /// only a side effect of a larger one.
     pub(crate) sentence: String,
-    /// A sentence about a caller that retries on the way to the root, if there is one.
+    /// A sentence about a caller that retries its calls on the path to the root cause. It is empty
+    /// if there is none.
     pub(crate) retries: String,
-    /// The end of the period that was last traced. This field and the following ones are not
-    /// stored.
+    /// The end of the period for which the root cause was last traced. This field and the following
+    /// ones are not stored.
     pub(crate) traced_to: Timestamp,
-    /// The facts behind `sentence`, kept until the labels at the root have been searched.
+    /// The facts from which `sentence` was written. They are kept until the labels that account for
+    /// the change have been searched, so that the sentence can be written again with those.
     pub(crate) description: Option<Box<Description>>,
     /// Whether the symptom was found by an earlier examiner, and taken over from its record.
     pub(crate) is_resumed: bool,
 }
 
-/// Makes the symptoms of changes that have the graph's period.
+/// The context for tracing changes to their root causes, which turns them into symptoms. The call
+/// graph has to cover the same period as the changes.
 pub(crate) struct Tracing<'a> {
     pub(crate) graph: &'a Graph,
     pub(crate) others: &'a [Symptom],
@@ -64,7 +72,8 @@ pub(crate) struct Tracing<'a> {
 }
 
 impl Symptom {
-    /// Makes the symptom of a drift. `totals` are those of the root in the latest hour.
+    /// Creates the symptom for a drift, a slow rise of the latency or error rate. `totals` are
+    /// those of its root cause in the latest hour.
     pub(crate) fn from_drift(
         subject: Subject,
         change: Change,
@@ -110,14 +119,15 @@ impl Symptom {
             && self.subject.slice.shares_environment(&other.subject.slice)
     }
 
-    /// The part of the change's impact that its root accounts for.
+    /// The part of the change's impact that this symptom's root cause accounts for.
     pub(crate) fn impact(&self) -> Impact {
         self.change.impact().map(|whole| self.share * whole)
     }
 
-    /// The symptom's subject and change, followed by those of the callee if the root lies beyond
-    /// the call. The test for habits needs both: calls have no past if the callee had other
-    /// addresses then.
+    /// Lists the changes to test for being a habit, such as a nightly job: this symptom's own and,
+    /// if it is in calls whose root cause is in or beyond the callee, that of the callee's
+    /// requests. Both are needed, since the calls have no history if the callee had other addresses
+    /// on earlier days.
     pub(crate) fn with_callee(&self, graph: &Graph) -> Vec<(Subject, Change)> {
         let mut changes = vec![(self.subject.clone(), self.change.clone())];
         if let Target::Calls { callee, .. } = &self.subject.target
@@ -134,8 +144,8 @@ impl Symptom {
 }
 
 impl Tracing<'_> {
-    /// Traces a change, and returns one symptom for each root, the largest first. There are none
-    /// for calls that do not matter.
+    /// Traces a change through the call graph, and returns one symptom for each root cause, the
+    /// largest first. The result is empty for a change in calls that is not worth reporting.
     pub(crate) fn symptoms(&self, subject: &Subject, change: &Change) -> Vec<Symptom> {
         let graph = self.graph;
         let mut tracer = Tracer::new(graph);
@@ -215,8 +225,9 @@ impl Tracing<'_> {
         }
     }
 
-    /// Whether a root is a fall in traffic that is too small to be more than a pause. If each
-    /// request of a caller makes ten calls, a short pause there looks like an outage below.
+    /// Whether a root cause is a fall in a service's traffic that is so small that it may be only a
+    /// pause. If each of its requests makes ten calls, such a pause looks like an outage in its
+    /// callees.
     fn may_be_a_pause(&self, origin: Origin<'_>) -> bool {
         let Origin::Service(service, ChangeKind::Stopped | ChangeKind::Traffic) = origin else {
             return false;
@@ -237,10 +248,10 @@ impl Tracing<'_> {
             && (change.kind != ChangeKind::Slow || adds_latency || is_far_slower)
     }
 
-    /// Gives a symptom the root of a much larger neighbouring change, if it is a side effect of
-    /// that. A service that takes all CPU time of a machine also delays its neighbours a little.
-    /// But it is no root for those who do not wait for it, so it has to be a callee, or the only
-    /// caller.
+    /// Reassigns a symptom to the root cause of a much larger change that began with it, if it is a
+    /// side effect of that change. For example, a service that takes all CPU time of a machine also
+    /// delays its neighbours a little. It is not blamed for services that do not wait for it, so it
+    /// has to be a callee of the symptom's own root cause, or its only caller.
     fn unless_side_effect(&self, mut symptom: Symptom) -> Symptom {
         let least_weight = SIDE_EFFECT_FACTOR * symptom.impact().weight();
         let larger = self.others.iter().filter(|other| {

@@ -16,23 +16,26 @@ use crate::change::ChangeKind::{self, Failures, Slow, Stopped, Traffic};
 use crate::statistics::Share;
 use crate::totals::{Compared, LEAST_SCORE};
 
-/// A part of a change below this share is not followed.
+/// The share of a change below which a part of it is not traced further through the call graph.
 const LEAST_SHARE: f64 = 0.005;
-/// The share of a change in the traffic from which on a caller is followed.
+/// The share of a change in traffic that a caller has to account for, so that the change is traced
+/// to that caller.
 const FOLLOWED_SHARE: f64 = 0.3;
-/// The share from which on a change counts as explained.
+/// The share of a change from which on one explanation counts as accounting for most of it.
 const MOST: f64 = 0.5;
-/// The factor from which on there are more requests, or more calls for each request.
+/// The factor from which on a request rate, or the number of calls per request, counts as
+/// increased.
 const MORE: f64 = 1.5;
-/// The number of usual requests that a service without any has to miss to count as stopped.
+/// The number of expected spans that a service without any requests has to lack to count as stopped
+/// while a change is traced.
 const LEAST_MISSED: f64 = 5.0;
-/// The number of nodes that one change is followed through, which also limits the depth of the
-/// recursion.
+/// The largest number of nodes of the call graph that are visited to trace one change. It also
+/// limits the depth of the recursion.
 const MAX_VISITS: usize = 100;
-/// The number of roots that the change of one node may have.
+/// The largest number of root causes that are kept for the change of one service or call.
 const MAX_ROOTS: usize = 8;
 
-/// The root of a change, as a part of the graph.
+/// The root cause of a change, as a reference to a service or to calls in the call graph.
 #[derive(Clone, Copy)]
 pub(super) enum Origin<'a> {
     /// The change arises in the service itself.
@@ -45,16 +48,16 @@ pub(super) enum Origin<'a> {
 #[derive(Clone)]
 pub(super) struct Finding<'a> {
     pub(super) origin: Origin<'a>,
-    /// The calls between the symptom and the root.
+    /// The calls on the way from the traced change to its root cause.
     pub(super) path: Vec<&'a Call>,
-    /// The share of the symptom that the root accounts for.
+    /// The share of the traced change that this root cause accounts for.
     pub(super) share: f64,
 }
 
 pub(super) struct Tracer<'a> {
     graph: &'a Graph,
-    /// The findings for each node that was visited. They are empty while the node is being traced,
-    /// so that a cycle of calls ends.
+    /// The root causes found for each node and kind of change that was visited. The list is empty
+    /// while the node is being traced, which stops the recursion in a cycle of calls.
     visited: BTreeMap<(&'a str, ChangeKind), Vec<Finding<'a>>>,
 }
 
@@ -83,12 +86,13 @@ impl<'a> Tracer<'a> {
         Tracer { graph, visited: BTreeMap::new() }
     }
 
-    /// The roots of a change in the requests of a service.
+    /// Finds the root causes of a change in the requests of a service, the largest first.
     pub(super) fn service(&mut self, service: &'a str, kind: ChangeKind) -> Vec<Finding<'a>> {
         self.once(service, kind, |tracer| tracer.in_service(service, kind))
     }
 
-    /// Returns the findings for a node, and calls `trace` only at the node's first visit.
+    /// Returns the root causes of a node's change. It calls `trace` only at the first visit of the
+    /// node, and caches the result.
     fn once(
         &mut self,
         node: &'a str,
@@ -131,7 +135,7 @@ impl<'a> Tracer<'a> {
         found
     }
 
-    /// The roots of calls that are slow or fail, the largest first.
+    /// Finds the root causes of calls that are slow or fail, the largest first.
     pub(super) fn call(&mut self, call: &'a Call, kind: ChangeKind) -> Vec<Finding<'a>> {
         let name = &*call.callee.name;
         let inside = self.share_inside(name, kind);
@@ -163,7 +167,7 @@ impl<'a> Tracer<'a> {
         join(through(call, 1.0, found))
     }
 
-    /// Whether a root has a change of its own that is beyond chance.
+    /// Whether a root cause has a statistically significant change of its own.
     pub(super) fn is_evident(&mut self, origin: Origin<'a>) -> bool {
         match origin {
             Origin::Service(name, kind) => {
@@ -177,15 +181,16 @@ impl<'a> Tracer<'a> {
         }
     }
 
-    /// The share of what all calls to a node have added that shows in its own spans.
+    /// The share of the added latency or failures of all calls to a node that also shows in the
+    /// node's own spans. The rest arises on the way to it.
     fn share_inside(&self, node: &str, kind: ChangeKind) -> f64 {
         let added_by_calls = self.graph.added_by_calls_to(node, kind);
         let own = added(self.graph.compare(node), kind).max(0.0);
         if own > 0.0 { own / own.max(added_by_calls) } else { 0.0 }
     }
 
-    /// Traces a service's change into its calls. Returns their findings, and the share of the
-    /// change that arises in the service itself.
+    /// Traces a service's added latency or failures into the calls that it makes. Returns the root
+    /// causes found there, and the share of the change that arises in the service itself.
     fn in_dependencies(
         &mut self,
         service: &'a str,
@@ -282,8 +287,8 @@ impl<'a> Tracer<'a> {
             .map(|(call, _)| call)
     }
 
-    /// Whether the service handles more requests than usual with success. Retries of failures do
-    /// not do that.
+    /// Whether the service handles clearly more successful requests than usual. Only successes
+    /// count, so that retries of failed requests do not look like a flood.
     fn is_flooded(&self, service: &str) -> bool {
         let Compared { now, usual } = self.graph.compare(service);
         let [now, usual] =
@@ -291,8 +296,9 @@ impl<'a> Tracer<'a> {
         self.has_change(service, Traffic) && now > MORE * usual
     }
 
-    /// Whether slow calls fail themselves, or the callee gets their failed attempts once more from a
-    /// proxy. Failures of other requests explain no latency.
+    /// Whether slow calls are explained by a rise in the callee's failures. That holds if these
+    /// calls fail more too, or if the callee gets more requests than its callers send, as when a
+    /// proxy retries the failed attempts. Failures of other requests explain no latency.
     fn waits_for_failures(&self, call: &Call) -> bool {
         let name = &*call.callee.name;
         let callee = self.graph.compare(name);
@@ -302,9 +308,10 @@ impl<'a> Tracer<'a> {
                 || callee.added_requests() - sent >= MOST * callee.added_failures())
     }
 
-    /// Whether the time that a call loses on its way is lost at the caller's end. A process that
-    /// lacks CPU time reads all responses late, and a slow network interface delays the calls to it
-    /// too. Databases alone, or models alone, may rather share a server.
+    /// Whether the latency that a call adds outside its callee is the caller's fault, because the
+    /// caller's other calls are late too. A process that lacks CPU time reads all responses late,
+    /// and a slow network interface also delays the calls to it. It is not enough if only calls to
+    /// databases, or only calls to models, are late, since those may share a server.
     fn is_late_at_caller(&self, call: &Call) -> bool {
         let least_ms = self.delay_ms(call) / 4.0;
         // How many more of a node's other calls are late than are not, and which.
@@ -360,14 +367,15 @@ impl<'a> Tracer<'a> {
     }
 }
 
-/// Whether the caller makes more calls, and about one for each that has failed.
+/// Whether the caller is retrying: it makes more calls per request than usual, and about one extra
+/// call for each added failure.
 pub(super) fn are_retries(calls: Compared, caller: Compared) -> bool {
     let extra = extra_calls(calls, caller);
     calls.now.requests > MORE * (calls.now.requests - extra)
         && extra <= MORE * calls.added_failures()
 }
 
-/// Whether each request of the caller makes more calls than chance explains.
+/// Whether the caller makes significantly more calls per request than usual.
 fn makes_more_calls(calls: Compared, caller: Compared) -> bool {
     let usual = calls.now.requests - extra_calls(calls, caller);
     let now = Share { count: calls.now.requests, total: usual.max(f64::MIN_POSITIVE) };
@@ -375,7 +383,8 @@ fn makes_more_calls(calls: Compared, caller: Compared) -> bool {
     now.exceeds(before, MORE) >= LEAST_SCORE
 }
 
-/// Returns the findings together with the share of the change that they leave unexplained.
+/// Returns the root causes in `found` together with the share of the change that they leave
+/// unexplained.
 fn with_rest(found: Vec<Finding<'_>>) -> (Vec<Finding<'_>>, f64) {
     let rest = 1.0 - found.iter().map(|finding| finding.share).sum::<f64>();
     (found, rest)
@@ -388,7 +397,8 @@ fn scaled(share: f64, mut found: Vec<Finding<'_>>) -> Vec<Finding<'_>> {
     found
 }
 
-/// Adds a call to the path of each finding, and scales its share by `share`.
+/// Adds `call` to the path of each root cause in `found`, and multiplies their shares of the change
+/// by `share`.
 fn through<'a>(call: &'a Call, share: f64, mut found: Vec<Finding<'a>>) -> Vec<Finding<'a>> {
     for finding in &mut found {
         finding.path.push(call);
@@ -396,7 +406,8 @@ fn through<'a>(call: &'a Call, share: f64, mut found: Vec<Finding<'a>>) -> Vec<F
     scaled(share, found)
 }
 
-/// Adds up the findings that blame the same node, and sorts them by their shares.
+/// Merges the root causes that blame the same node by adding their shares. Returns at most
+/// `MAX_ROOTS`, the largest first.
 fn join(mut found: Vec<Finding<'_>>) -> Vec<Finding<'_>> {
     let by_share = |a: &Finding<'_>, b: &Finding<'_>| b.share.total_cmp(&a.share);
     found.sort_by(by_share);

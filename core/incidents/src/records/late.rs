@@ -12,8 +12,8 @@ use crate::incident::Record;
 /// The share of an hour's requests below which its late requests count as few. A few spans are
 /// always late.
 const FEW_LATE: f64 = 0.005;
-/// Even few late requests matter if they are this share of the requests that an incident has missed
-/// in that hour.
+/// The share of an incident's missing requests in an hour from which on the late requests of that
+/// hour matter, even if they are few. They may show that the requests were only delayed.
 const MISSED_SHARE: f64 = 0.25;
 /// Late data has settled, and is examined, once it grows by less than this share between two
 /// checks.
@@ -25,9 +25,9 @@ const MAX_SETTLING: Millis = Millis::from_mins(10);
 /// history do not delay the correction of a recent incident.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
-    /// Recent hours whose late data matters.
+    /// For recent hours whose late requests are many, or were known to be missing.
     Urgent,
-    /// Earlier hours, and those with few late spans.
+    /// For older hours, and for those with only a few late spans.
     Background,
 }
 
@@ -41,13 +41,16 @@ pub(super) struct LateHour {
     pub(super) is_recent: bool,
 }
 
-/// The late data of one priority.
+/// The hours with late data that wait to be examined again at one priority, and the replay that is
+/// running for them.
 #[derive(Default)]
 pub(super) struct Queue {
     /// The requests that have arrived late, by the start of their hour.
     pub(super) late: BTreeMap<Timestamp, f64>,
     pub(super) replay: Option<Replay>,
-    /// The late requests that the last check has found, in the hours in which they matter.
+    /// The number of late requests that the last check found, by the start of their hour. It has
+    /// only the hours whose late requests matter, of both priorities, and shows the next check
+    /// whether more are arriving.
     found: BTreeMap<Timestamp, f64>,
     /// The time since which the late requests have been growing. `None` if they have settled and
     /// can be examined.
@@ -100,8 +103,9 @@ impl LateHour {
 }
 
 impl Queue {
-    /// Takes the hours of this queue's priority from those that a check has found. The queue waits
-    /// while any hour grows, also one of the other priority, since a replay reads beyond its hours.
+    /// Replaces the queue's hours by those of `hours`, the result of a check for late data, that
+    /// have its priority. The queue waits while late data is still arriving for any hour, even one
+    /// of the other priority, since a replay also reads beyond its own hours.
     pub(super) fn update(&mut self, priority: Priority, hours: &[LateHour], now: Timestamp) {
         let entry = |hour: &LateHour| (hour.start, hour.requests);
         let found: BTreeMap<_, _> = hours.iter().filter(|hour| hour.matters).map(entry).collect();

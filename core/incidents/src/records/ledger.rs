@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::incident::{Incident, IncidentState, MAX_KEPT_SYMPTOMS, Record, Revision, Symptom};
 use crate::text;
 
-/// A record expires this long after its end.
+/// How long an incident's record is kept after the incident has ended.
 const RETENTION: Millis = Millis::from_days(90);
 /// The number of records above which withdrawn records expire early, and then the oldest ones.
 const MAX_RECORDS: usize = 1000;
@@ -19,10 +19,11 @@ const MAX_BYTES: usize = 4 << 20;
 /// The largest number of ongoing incidents with a record. Further ones get none.
 const MAX_ONGOING: usize = 100;
 const MAX_REVISIONS: usize = 10;
-/// The time by which the start or the end of an incident has to move to make a revision. An
-/// incident that has ended stays as it is otherwise.
+/// The time by which the start or the end of an incident has to move for a revision note to be
+/// added to its record. The record of an ended incident is not updated for smaller moves.
 const REVISED: Millis = Millis::from_mins(2);
-/// The share by which the impact of an incident that has ended has to change to make a revision.
+/// The share by which the impact of an ended incident has to change for a revision note to be added
+/// to its record.
 const REVISED_SHARE: f64 = 0.2;
 
 #[derive(Default)]
@@ -32,7 +33,8 @@ pub(super) struct Ledger {
     pub(super) unsaved: BTreeSet<String>,
 }
 
-/// The result of an examination.
+/// The incidents that an examination of the present or of late data has found, to be reconciled
+/// with the stored records.
 pub(super) struct Findings<F> {
     /// The incidents that were found, without ids. The largest impact comes first.
     pub(super) drafts: Vec<Record>,
@@ -79,8 +81,8 @@ impl Ledger {
         }
     }
 
-    /// Removes old records, and those beyond the limits. Returns the time before which incidents may
-    /// now lack theirs.
+    /// Removes the records that are too old or exceed the limits. Returns the time before which
+    /// records of incidents may now be missing.
     pub(super) fn expire(&mut self, now: Timestamp) -> Timestamp {
         let has_expired = |_: &String, record: &mut Record| {
             record.incident.until.is_some_and(|until| until < now - RETENTION)
@@ -89,8 +91,8 @@ impl Ledger {
         self.keep_within_limits().unwrap_or(now - RETENTION)
     }
 
-    /// The pairs of a draft's index and a record's id that may be the same incident, the likeliest
-    /// first.
+    /// Matches newly found incidents (`drafts`) with the stored records that may be the same
+    /// incident. Returns pairs of a draft's index and a record's id, the likeliest first.
     fn related(&self, drafts: &[Record]) -> Vec<(usize, String)> {
         let mut pairs = Vec::new();
         for (at, draft) in drafts.iter().enumerate() {
@@ -213,7 +215,8 @@ fn is_same_change(own: &Symptom, other: &Symptom) -> bool {
         && own.subject.target == other.subject.target
 }
 
-/// A sentence for each difference that somebody who has read the old record should know.
+/// Writes a sentence for each difference between two versions of an incident that a reader of the
+/// old one should know, such as another root cause or start.
 fn corrections(old: &Incident, new: &Incident) -> Vec<String> {
     let mut sentences = Vec::new();
     if old.state == IncidentState::Withdrawn {

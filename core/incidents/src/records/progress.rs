@@ -14,7 +14,8 @@ pub(super) const HISTORY: Millis = Millis::from_days(16);
 /// The time before the present in which an hour counts as recent. Only the late data of an hour
 /// that began within it can be urgent.
 pub(super) const RECENT: Millis = Millis::from_hours(3);
-/// Beyond this number, the oldest gaps are forgotten.
+/// The largest number of periods with possibly missing spans that are remembered. The oldest are
+/// forgotten first.
 const MAX_GAPS: usize = 200;
 
 /// How far a tenant's data has been examined for incidents. It is stored with the records.
@@ -23,7 +24,7 @@ pub struct Progress {
     /// The time from which on incidents are known. Earlier data was not examined, or its records
     /// have expired.
     pub(super) examined_from: Timestamp,
-    /// The end of the latest step that was examined. It is the epoch before the first.
+    /// The end of the latest step that was examined, or the Unix epoch if none has been yet.
     pub examined_to: Timestamp,
     /// The time up to which the examined requests have been added to `requests`.
     pub(super) counted_to: Timestamp,
@@ -39,20 +40,23 @@ pub struct Progress {
     pub problem: String,
 }
 
-/// How far incidents have been searched. All times are in milliseconds.
+/// The progress of incident detection: which data has been examined for incidents. All times are in
+/// milliseconds.
 #[derive(Debug, Serialize, TS)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Examination {
-    /// Earlier data was not examined, or its records have expired.
+    /// The start of the examined period. Earlier data was not examined, or its incident records
+    /// have expired.
     pub examined_from: i64,
-    /// The time up to which the present has been examined. `None` before the first step.
+    /// The time up to which live data has been examined. It is null until detection has run for the
+    /// first time.
     pub examined_to: Option<i64>,
     /// When the last 16 days were last checked for data that has arrived late.
     pub checked_at: Option<i64>,
-    /// The start and the end of each period with such data that is not examined yet.
+    /// The start and the end of each period whose late-arriving data has not been examined yet.
     pub pending: Vec<[i64; 2]>,
-    /// The times in the range in which an edge was lagging or silent.
+    /// The periods within the requested range in which an edge was lagging or silent.
     pub missing_data: Vec<Gap>,
     pub problem: Option<String>,
 }
@@ -94,7 +98,9 @@ impl Progress {
         }
     }
 
-    /// Adds the requests of some steps, by their starts. Those that are counted already are ignored.
+    /// Adds the examined requests of some steps to the hourly counts, and advances `counted_to` to
+    /// `until`. `steps` is keyed by the start of each step. Steps that were counted before are
+    /// ignored.
     pub(super) fn count(&mut self, steps: BTreeMap<Timestamp, f64>, until: Timestamp) {
         for (start, requests) in steps.range(self.counted_to..).filter(|(_, count)| **count > 0.0) {
             *self.requests.entry(start.floor(Millis::HOUR)).or_default() += requests;

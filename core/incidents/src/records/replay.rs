@@ -9,9 +9,11 @@ use crate::detection::{Examiner, WARM_UP};
 use crate::incident::Record;
 use crate::reader::Period;
 
-/// The largest number of late hours in one replay. Its findings are stored only when it ends.
+/// The largest number of hours with late data that one replay examines again. It is limited because
+/// a replay's findings are stored only when it ends.
 const MAX_HOURS: i64 = 12;
-/// The time after late data that is examined again too, since that data changes what is usual.
+/// How far a replay continues after its last hour with late data, since that data changes the
+/// baseline of the time that follows.
 const AFTERMATH: Millis = Millis::HOUR;
 /// An incident is examined again from its start if that is at most this long before the late data.
 const MAX_LEAD: Millis = Millis::from_hours(3);
@@ -20,9 +22,11 @@ pub(super) struct Replay {
     pub(super) examiner: Examiner,
     /// The requests that have arrived late, by the start of their hour.
     pub(super) late: BTreeMap<Timestamp, f64>,
-    /// The period in which the incidents begin that the replay confirms, corrects or withdraws.
+    /// The period that the replay is responsible for. It confirms, corrects or withdraws the
+    /// incidents that begin in it.
     pub(super) covered: Period,
-    /// The incidents that the examiner has finished with.
+    /// The incidents that the replay has found and that can no longer change. They are stored when
+    /// it ends.
     pub(super) drafts: Vec<Record>,
 }
 
@@ -65,8 +69,8 @@ impl Replay {
         (self.covered.start..self.covered.end).contains(&record.incident.since)
     }
 
-    /// Whether a draft is the replay's own finding. Earlier incidents only show it which steps are
-    /// not usual.
+    /// Whether the replay has found an incident itself, and has not resumed it from an earlier
+    /// record. Resumed incidents serve only to keep their steps out of the baselines.
     pub(super) fn has_found(draft: &Record) -> bool {
         draft.symptoms.iter().all(|symptom| !symptom.is_resumed)
     }

@@ -15,13 +15,14 @@ use crate::incident::Record;
 use crate::reader::Period;
 use crate::timeline::every;
 
-/// A new examiner catches up by at most this time. A replay examines the rest, so that the present
-/// does not wait.
+/// How far behind the present a new live examiner may resume, for example after a downtime. A
+/// replay examines the older data, so that new incidents do not wait for it.
 const MAX_CATCH_UP: Millis = Millis::HOUR;
 /// If nothing was examined for this long, the cores were down, and spans may be lost.
 const DOWNTIME: Millis = Millis::from_mins(2);
-/// A replay that comes this close to the present goes on to it, and replaces the live examiner.
-/// That examiner keeps an incident for less than this time after its end.
+/// The distance from the present within which a replay of late data continues up to the present,
+/// and its examiner replaces the live one. The live examiner keeps an ended incident in memory for
+/// less than this time.
 const HANDOVER: Millis = Millis::from_mins(30);
 /// A recent hour with few late spans is examined again only at this interval.
 const FEW_LATE_INTERVAL: Millis = Millis::from_mins(15);
@@ -36,9 +37,10 @@ pub struct Watcher {
     live: Option<Examiner>,
     /// The queues of late data, indexed by [`Priority`].
     queues: [Queue; 2],
-    /// By priority, the revision of the history in which the last check has found nothing late.
+    /// For each priority, the revision of the stored span metrics at which the last check found no
+    /// late data. While the revision stays the same, no further check is needed.
     examined_revisions: [Option<u64>; 2],
-    /// When a replay of recent hours has ended last.
+    /// When a replay last reached the present and replaced the live examiner.
     replayed_at: Timestamp,
     max_points: usize,
     max_bytes: usize,
@@ -47,14 +49,15 @@ pub struct Watcher {
 /// The data that can be examined now.
 #[derive(Clone, Debug, Default)]
 pub struct Present {
-    /// The end of the latest step. It is a multiple of [`STEP`](crate::STEP).
+    /// The end of the latest step that can be examined. It is a multiple of [`STEP`](crate::STEP).
     pub end: Timestamp,
-    /// The regions whose data ends earlier.
+    /// The regions whose data ends before `end`, each with the period that is missing.
     pub gaps: Vec<Gap>,
 }
 
 impl Watcher {
-    /// Continues from what an earlier watcher has stored. One read may have `max_points`.
+    /// Creates a watcher that continues from the records and the progress that an earlier one has
+    /// stored. One read may have up to `max_points` points.
     pub fn new(records: Vec<Record>, progress: Progress, max_points: usize) -> Self {
         let records =
             records.into_iter().map(|record| (record.incident.id.clone(), record)).collect();
@@ -84,7 +87,8 @@ impl Watcher {
         &self.progress
     }
 
-    /// The records that have changed since the last call, by their ids. `None` removes one.
+    /// Returns the records that have changed since the last call, by their ids, so that the caller
+    /// can save them. `None` means that the record has to be deleted.
     pub fn take_unsaved(&mut self) -> Vec<(String, Option<&Record>)> {
         let ids = std::mem::take(&mut self.ledger.unsaved).into_iter();
         ids.map(|id| (id.clone(), self.ledger.records.get(&id))).collect()
@@ -145,8 +149,9 @@ impl Watcher {
         Ok(())
     }
 
-    /// Skips both checks of the history if they have already found nothing late in this revision of
-    /// it. Returns whether they can be skipped. After an unknown revision, both have to run again.
+    /// Returns whether the checks for late data can be skipped, because those of both priorities
+    /// have already found none at this `revision` of the stored span metrics. If so, `now` is
+    /// recorded as the time of a check. After an unknown revision, both have to run again.
     pub fn confirm_history(&mut self, revision: Option<u64>, now: Timestamp) -> bool {
         if revision.is_none() {
             self.examined_revisions = [None; 2];
@@ -159,8 +164,9 @@ impl Watcher {
         is_examined
     }
 
-    /// Finds the hours in which the shards have more requests than were examined. `revision` is that
-    /// of the history before the call, if it is known.
+    /// Checks for late data: finds the hours in which the shards have more requests than were
+    /// examined, and queues those of `priority` for a replay. `revision` is the revision of the
+    /// stored span metrics before the call, if it is known.
     pub async fn check_history(
         &mut self,
         aggregates: &dyn Aggregates,
@@ -214,8 +220,8 @@ impl Watcher {
         queue.replay.is_some() || !(queue.late.is_empty() || queue.is_growing() || lacks_history)
     }
 
-    /// Examines the next steps of the hours with late data. The watcher must have reached the
-    /// present.
+    /// Examines the next steps of the hours with late data again. The live examination must have
+    /// caught up with the present first.
     pub async fn replay(
         &mut self,
         aggregates: &dyn Aggregates,
@@ -291,7 +297,8 @@ impl Watcher {
     }
 
     /// Stores the findings of a replay that has ended. If it has reached the present, its examiner
-    /// becomes the live one. `held` are the incidents that this examiner has not finished with.
+    /// becomes the live one. `held` are the incidents that this examiner still follows, because
+    /// they may continue.
     fn finish(&mut self, mut replay: Replay, held: Vec<Record>) {
         let now = self.progress.examined_to;
         let takes_over = replay.examiner.position == now;

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tributary_runtime::Outcome;
 
-/// One entry of `rules.alertmanagers`. Each address of its name gets all of its alerts.
+/// One entry of the setting `rules.alertmanagers`. Its alerts are sent to every address that its
+/// host name resolves to.
 #[derive(Clone)]
 pub struct AlertmanagerTarget {
     /// The URL by which logs and metrics name the Alertmanager.

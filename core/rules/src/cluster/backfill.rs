@@ -38,9 +38,10 @@ pub struct Backfill {
     pub is_finished: bool,
     /// The reason for each rule that could not be filled in.
     pub errors: Vec<String>,
-    /// The outages that the backfill **heals**, or none if an operator has ordered it. A healing
-    /// backfill evaluates the recording and the alerting rules that these edges feed, and goes on
-    /// beyond `to` to the present.
+    /// The outages of edges that the backfill **heals** by evaluating rules again with the late
+    /// data. It is empty if an operator has ordered the backfill. A healing backfill evaluates the
+    /// recording and alerting rules that read data of these edges, and goes on beyond `to` to the
+    /// present.
     pub outages: Outages,
     /// The rules that are done, by [`ScheduledGroup::id_of`].
     pub(crate) done: BTreeSet<u64>,

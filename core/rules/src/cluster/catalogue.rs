@@ -47,7 +47,8 @@ pub(crate) struct TenantRules {
     /// The rule groups, in the order of their files.
     groups: Vec<Arc<ScheduledGroup>>,
     by_key: BTreeMap<Key, usize>,
-    /// The lineages of the rules. They are computed when a late edge first makes them necessary.
+    /// The lineages of the rules, which say from which selectors each rule's results come. They are
+    /// computed when a late edge first makes them necessary.
     lineages: OnceLock<Arc<Lineages>>,
 }
 
@@ -97,7 +98,8 @@ impl TenantRules {
         TenantRules { sources, files, groups, by_key, lineages: OnceLock::new() }
     }
 
-    /// Whether the tenant can have services. It then has the file of its objectives.
+    /// Whether the tenant has the built-in rule file for SLOs, as all tenants do that can have
+    /// services.
     fn has_objectives(&self) -> bool {
         self.files.iter().any(|file| file.name == SLO_FILE)
     }
@@ -129,7 +131,8 @@ impl Catalogue {
         self.by_tenant.get(tenant).map_or_else(new, |rules| rules.lineages.get_or_init(new).clone())
     }
 
-    /// The present form of a rule group. `None` if it was deleted.
+    /// Looks up the current version of a rule group from an earlier catalogue. `None` if it was
+    /// deleted.
     pub(crate) fn get(&self, known: &ScheduledGroup) -> Option<&Arc<ScheduledGroup>> {
         let rules = self.by_tenant.get(&known.tenant)?;
         rules.by_key.get(&known.key).map(|index| &rules.groups[*index])
@@ -168,7 +171,8 @@ impl Catalogue {
             .collect()
     }
 
-    /// The rule groups of a tenant, each after those for which it waits.
+    /// The rule groups of a tenant in dependency order: each comes after those whose results it
+    /// waits for.
     pub(crate) fn in_order_of_inputs(&self, tenant: &Tenant) -> Vec<&Arc<ScheduledGroup>> {
         let mut left: Vec<_> = self.groups_of(tenant).iter().collect();
         let mut ordered = Vec::new();

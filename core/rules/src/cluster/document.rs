@@ -43,7 +43,7 @@ pub(crate) enum Kind {
     Backfill,
     /// A tenant's latest backfill for late edges. The name in its key is empty.
     Healing,
-    /// The position of a target of remote write.
+    /// How far samples have been sent to a remote write target.
     Target,
     Incident,
     /// How far a tenant's data has been examined for incidents. The name in its key is empty.

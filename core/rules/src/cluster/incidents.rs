@@ -15,7 +15,8 @@ use crate::slo::THRESHOLD_METRIC;
 pub(crate) const INCIDENTS: &str = "INCIDENTS";
 
 impl Rules {
-    /// The records of a tenant, withdrawn ones included. One that cannot be read is left out.
+    /// The incident records of a tenant, withdrawn ones included. One that cannot be read is left
+    /// out.
     pub fn incidents(&self, tenant: &Tenant) -> Vec<Record> {
         let book = self.cluster.rule_states();
         let records = Kind::Incident.for_tenant(&book.states, tenant);
@@ -29,7 +30,9 @@ impl Rules {
         saved.and_then(|progress| unpack(progress).ok()).unwrap_or_default()
     }
 
-    /// The metrics that are computed from what the evaluator has stored.
+    /// Returns the callbacks by which queries get two metrics that have no stored samples:
+    /// `INCIDENTS` and the default SLO latency thresholds. Both are computed from the evaluator's
+    /// saved state.
     pub fn episodes(self: &Arc<Self>) -> EpisodeSources {
         let mut sources = EpisodeSources::new();
         let rules = self.clone();

@@ -23,15 +23,16 @@ pub(crate) struct Lineages {
 }
 
 struct RuleLineage {
-    /// The lineage of the series that the rule writes, or of its alerts.
+    /// The selectors from which the rule's series or alerts come, directly or through other rules.
     lineage: Lineage,
-    /// How much later than the data the results of rules that it reads can be, if it reads any.
+    /// How far the results of other rules that this rule reads can lag behind the raw data, because
+    /// of those rules' intervals. `None` if it reads no results of rules.
     input_delay: Option<Millis>,
 }
 
 impl Lineages {
-    /// Analyses the rules of a tenant. Each of the `groups` has to come after those for which it
-    /// waits.
+    /// Works out from which selectors the results of each of a tenant's rules come. Each of the
+    /// `groups` has to come after those whose results it waits for.
     pub(super) fn new(tenant: &Tenant, groups: &[&Arc<ScheduledGroup>]) -> Self {
         let mut lineages =
             Lineages { tenant: tenant.clone(), rules: BTreeMap::new(), writers: BTreeMap::new() };
@@ -59,7 +60,8 @@ impl Lineages {
         lineages
     }
 
-    /// The lineage of the series that a selector reads, if the evaluator provides them.
+    /// If `selector` reads series that the evaluator provides, such as the results of rules,
+    /// returns the selectors from which those are computed. `None` for any other series.
     pub(crate) fn for_selector(&self, selector: &[Matcher]) -> Option<Lineage> {
         if metric_of(selector).is_some_and(|metric| [THRESHOLD_METRIC, INCIDENTS].contains(&metric))
         {
@@ -72,7 +74,8 @@ impl Lineages {
         lineages.reduce(Lineage::union)
     }
 
-    /// The sources of a rule that an edge may feed, each with the edge's series.
+    /// Returns the selectors behind the rule `id` that may match data of an edge, each with the
+    /// matching series from the edge's `feed`.
     pub(crate) fn fed(&self, id: u64, feed: &Feed, views: &Views) -> Vec<(Source, FedSeries)> {
         let mut fed = Vec::new();
         for source in self.rules.get(&id).into_iter().flat_map(|rule| &rule.lineage.sources) {
@@ -86,8 +89,8 @@ impl Lineages {
         fed
     }
 
-    /// How much later than the data the results that a rule reads can be. `None` if it reads no
-    /// results of rules.
+    /// How far the results of other rules that the rule `id` reads can lag behind the raw data,
+    /// because of those rules' intervals. `None` if it reads no results of rules.
     pub(crate) fn input_delay(&self, id: u64) -> Option<Millis> {
         self.rules.get(&id)?.input_delay
     }

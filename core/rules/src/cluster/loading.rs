@@ -26,7 +26,7 @@ pub(super) struct Loaded {
     catalogue: Arc<Catalogue>,
 }
 
-/// Why a stored file gives no rules. Another release may have accepted it.
+/// Why the rules of a stored file cannot be loaded. Another release may have accepted the file.
 #[derive(Debug, Error)]
 enum UnreadableFile {
     #[error(transparent)]

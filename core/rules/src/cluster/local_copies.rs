@@ -56,7 +56,7 @@ impl Rules {
         Kind::File.all(&self.cluster.metadata().rule_files).map(|(tenant, ..)| tenant).collect()
     }
 
-    /// Replaces all rule files of a local copy.
+    /// In an edge's local copy, replaces all rule files by those that it has got from its cluster.
     pub async fn replace_with(&self, rules: &CopyRules) -> Result<(), RulesError> {
         let stored = self.cluster.metadata().rule_files.clone();
         let mut files: DocumentChanges = stored.keys().map(|key| (key.clone(), None)).collect();
@@ -78,8 +78,8 @@ impl Rules {
     }
 }
 
-/// The rule groups with `on_edges`, and the recording rules of those whose results they read, by
-/// their files.
+/// Returns the rule groups that edges evaluate in their local copies, as JSON by file name: those
+/// with `on_edges`, and the recording rules of the rule groups whose results they read.
 fn groups_for_edges<'a>(
     catalogue: &'a Catalogue,
     tenant: &Tenant,

@@ -57,7 +57,8 @@ const BUILTIN_ALERTS_FILE: &str = "built-in/tributary.yml";
 pub struct Options {
     pub naming: Naming,
     pub external: External,
-    /// The rule file about the cluster itself, with the tenant that has the cluster's own metrics.
+    /// The text of the built-in rule file with alerts about the cluster itself, and the tenant that
+    /// has the cluster's own metrics.
     pub builtin_alerts: Option<(Tenant, &'static str)>,
     /// The number of rule queries, and reads of backfills and remote write, that may run at the
     /// same time. The queries of dashboards have a limit of their own.
@@ -74,7 +75,8 @@ pub struct Options {
     pub alertmanagers: Vec<AlertmanagerTarget>,
     /// The servers to which the evaluator sends series.
     pub remote_write: Vec<RemoteWriteTarget>,
-    /// In the local copy of an edge, the period in which it notifies in place of its cores.
+    /// Set only in the local copy of an edge: the period in which it is cut off from its cores, and
+    /// so sends alerts in their place.
     pub takeover: Option<watch::Receiver<Takeover>>,
 }
 
@@ -168,7 +170,8 @@ impl Rules {
         &self.options.slow_queries
     }
 
-    /// Returns the callback that tells queries from which selectors the rules compute a series.
+    /// Returns the callback by which a query finds out from which selectors the rules compute a
+    /// recorded series.
     pub fn recorded_from(self: &Arc<Self>) -> RecordedFrom {
         let rules = self.clone();
         Arc::new(move |tenant, selector| {
@@ -177,8 +180,8 @@ impl Rules {
         })
     }
 
-    /// Returns the callback that tells queries which edges' data the recorded series of a tenant
-    /// lack.
+    /// Returns the callback by which a query finds the edge outages for which a tenant's rules have
+    /// not been evaluated again. The recorded series still lack the data of these outages.
     pub fn unhealed_outages(self: &Arc<Self>) -> UnhealedOutages {
         let rules = self.clone();
         Arc::new(move |tenant| {
@@ -412,7 +415,7 @@ impl Rules {
         own
     }
 
-    /// The outages that no backfill heals yet.
+    /// The outages of edges for which no backfill has been ordered yet to evaluate the rules again.
     pub(crate) fn outages(&self) -> Outages {
         let saved = self.cluster.rule_states().states.get(OUTAGES).cloned();
         saved.and_then(|saved| unpack(&saved).ok()).unwrap_or_default()

@@ -39,8 +39,8 @@ pub(crate) struct TargetPosition {
     pub(crate) chunk: Option<(Timestamp, Option<Labels>)>,
     /// The time up to which samples were also sent for the second time, if the target has `resend`.
     pub(crate) settled_until: Timestamp,
-    /// The end of a chunk that was given up after it had begun, so that the target may have any of
-    /// the samples before it.
+    /// The end of a time range that was partly sent and then abandoned, for example because it
+    /// became too large to read. The target may already have any of the samples before this time.
     pub(crate) abandoned_until: Timestamp,
 }
 

@@ -15,7 +15,7 @@ pub struct ScheduledGroup {
     pub(crate) key: Key,
     /// For each rule, whether it reads span metrics, or what other rules have made of them.
     pub(crate) reads_spans: Vec<bool>,
-    /// The rule groups for which this one waits.
+    /// The rule groups whose results this one reads, and for which it therefore waits.
     pub(crate) inputs: Vec<Key>,
 }
 

@@ -2,8 +2,9 @@
 
 use tributary_time::Timestamp;
 
-/// The latest period in which an edge was cut off. The edge notifies all alerts that fire at some
-/// time in it, each until it is resolved. Otherwise an Alertmanager would resolve it by itself.
+/// The latest period in which an edge was cut off from its cores, so that its local copy sends
+/// alerts in their place. The edge sends each alert that fires at some time in this period until
+/// that alert is resolved, even after the period. Otherwise an Alertmanager would let it expire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Takeover {
     pub from: Timestamp,

@@ -53,7 +53,8 @@ pub(super) fn number_repeated<'a>(names: impl Iterator<Item = &'a mut String>) {
     }
 }
 
-/// Whether a valid file has the one form that release 0.1.0 reads.
+/// Whether a valid rule file is a single YAML document with only the field `groups`, which is the
+/// only form that release 0.1.0 reads.
 pub(crate) fn is_plain_file(text: &str) -> bool {
     read_yaml::<Option<SpecFields>>(text)
         .is_ok_and(|file| file.is_none_or(|file| file.unknown.is_empty()))
@@ -63,7 +64,7 @@ pub(crate) fn is_plain_file(text: &str) -> bool {
 struct Checker {
     mistakes: Vec<String>,
     group_names: BTreeSet<String>,
-    /// The rule group and the rule that are being checked.
+    /// The text by which error messages name the rule group and the rule that are being checked.
     place: String,
 }
 

@@ -50,7 +50,8 @@ pub struct Rule {
     /// Identifies the rule within its rule group, also after its query or its position has changed.
     pub(crate) id: u64,
     pub(crate) selectors: Vec<Vec<Matcher>>,
-    /// The parsed query of a rule that many tenants share.
+    /// The parsed query, which is cached only for the built-in SLO rules, since many tenants share
+    /// them.
     pub(crate) parsed: Option<ParsedQuery>,
 }
 

@@ -45,7 +45,8 @@ struct RulerRule {
     annotations: Option<Texts>,
 }
 
-/// A document of a rule file that has been checked.
+/// One YAML document of a rule file that was validated earlier: plain rule groups, a Kubernetes
+/// resource, or a list of resources.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Document {

@@ -105,8 +105,8 @@ impl Alert {
         vec![(alerts, 1.0), (for_state, self.active_at.as_ms().div_euclid(1000) as f64)]
     }
 
-    /// Moves the times after `now` back to it. An Alertmanager refuses an alert that ends before
-    /// it starts.
+    /// Clamps the alert's times to `now`, after the clock was set back. An Alertmanager refuses an
+    /// alert that ends before it starts.
     pub(super) fn rewind(&mut self, now: Timestamp) {
         let rewind = |time: Timestamp| time.min(now);
         self.active_at = rewind(self.active_at);

@@ -12,16 +12,20 @@ use crate::duration::format_duration;
 /// The label of an alert that had ended before its data arrived. Its value is the time at which the
 /// alert would have fired, so that an Alertmanager treats each such alert as a new one.
 const PAST: &str = "past";
-/// The time for which a past alert fires, which is twice the default `group_interval`. An
-/// Alertmanager drops an alert that has ended before it was sent to a receiver.
+/// How long the notification fires for an alert that had ended before its data arrived. It is twice
+/// Alertmanager's default `group_interval`, since an Alertmanager drops an alert that has ended
+/// before it was sent to a receiver.
 const PAST_FIRES_FOR: Millis = Millis::from_mins(10);
-/// The most past alerts that a rule has at a time.
+/// The limit per rule for alerts that are sent in hindsight, because they had ended before their
+/// data arrived.
 const MAX_PAST_ALERTS: usize = 1000;
 
-/// What a rule has found when it was evaluated again for the past.
+/// The changes to a rule's alerts that result from evaluating it again with data that has arrived
+/// late.
 #[derive(Debug, Default)]
 pub(crate) struct Correction {
-    /// The resolved alerts that have not fired at their time.
+    /// The alerts that have already ended, and that did not fire in the original evaluation because
+    /// their data was missing.
     pub(crate) past: Vec<Alert>,
     /// The alerts that should be active now. `None` until the evaluation has reached the present.
     pub(crate) present: Option<PresentAlerts>,
@@ -31,13 +35,14 @@ pub(crate) struct Correction {
 pub(crate) struct PresentAlerts {
     /// The time of the last evaluation, including the rule group's query offset.
     pub(crate) time: Timestamp,
-    /// The pending and firing alerts, each with whether it has fired at its time.
+    /// The pending and firing alerts, each with whether it already fired in the original
+    /// evaluation.
     pub(crate) active: Vec<(Alert, bool)>,
 }
 
 impl Correction {
-    /// Applies the correction to the alerts of a rule. Failures that were over by `since` get no
-    /// past alert.
+    /// Applies the correction to the alerts of a rule. Missed alerts that had ended by `since` are
+    /// not sent in hindsight.
     pub(crate) fn apply(self, state: &mut RuleState, since: Timestamp, now: Timestamp) {
         if let Some(present) = self.present {
             present.apply(&mut state.alerts, now);

@@ -16,7 +16,8 @@ const EDGE_HOLD: Millis = Millis::DAY;
 pub(crate) struct MissingData {
     /// The late edges that feed the rule.
     pub(crate) edges: Vec<LateEdge>,
-    /// Whether all alerts stay as they are if the rule no longer finds them.
+    /// Whether all alerts keep their state even if the rule's query no longer returns them, for
+    /// example while some shards cannot be read.
     pub(crate) holds_alerts: bool,
 }
 
@@ -25,9 +26,11 @@ pub(crate) struct LateEdge {
     pub(crate) name: String,
     /// The first time for which data is missing.
     pub(crate) watermark: Timestamp,
-    /// How long after its watermark the edge's last data may have reached the rule.
+    /// How far beyond the watermark the rule's results may still reflect the edge's last data: the
+    /// edge's usual lag, plus the delay of the rules in between.
     pub(crate) reach: Millis,
-    /// The sources of the rule, each with the series of this edge that it may read.
+    /// The selectors behind the rule that may match data of this edge, each with the edge's
+    /// matching series.
     pub(crate) fed: Vec<(Source, FedSeries)>,
 }
 
@@ -41,7 +44,8 @@ impl MissingData {
         edges.map(|edge| edge.name.clone()).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Whether the rule may find an alert merely because an edge is missing.
+    /// Whether the rule's query may return this alert only because the data of a late edge is
+    /// missing.
     pub(super) fn may_cause(&self, alert: &Labels, time: Timestamp) -> bool {
         self.holding(time).any(|edge| edge.sources(alert).any(|source| source.can_mislead))
     }
@@ -64,7 +68,8 @@ impl MissingData {
 }
 
 impl LateEdge {
-    /// The sources through which the edge may feed an alert.
+    /// The selectors behind the rule through which this edge's data may contribute to an alert with
+    /// these labels.
     fn sources<'a>(&'a self, alert: &'a Labels) -> impl Iterator<Item = &'a Source> {
         let fed = self.fed.iter().filter(|(source, series)| {
             source.shared_labels(alert).all(|(name, value)| series.may_have(name, value))

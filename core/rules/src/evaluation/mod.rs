@@ -117,8 +117,8 @@ impl GroupEvaluation {
 }
 
 impl Inputs<'_> {
-    /// Returns the samples of one rule. After an error its alerts are as they were, unless they are
-    /// too many.
+    /// Evaluates one rule, updates its alerts, and returns the samples to store. After an error the
+    /// alerts are unchanged, except that they are cleared if they exceed a limit.
     async fn rule(
         &self,
         rule: &Rule,

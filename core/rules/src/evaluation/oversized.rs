@@ -8,7 +8,8 @@ use super::error::EvaluationError;
 /// The number of characters of a series' labels that an error quotes.
 const QUOTED_CHARS: usize = 200;
 
-/// The results of one rule that were left out.
+/// Counts the samples of one rule that were dropped for being too large to store, and builds the
+/// rule's error from them.
 #[derive(Default)]
 pub(crate) struct Oversized(Option<EvaluationError>);
 

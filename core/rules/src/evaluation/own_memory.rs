@@ -18,7 +18,7 @@ impl OwnMemory {
         OwnMemory { wrap: |read, _| read, check: MemoryCheck::default(), limit_bytes: usize::MAX }
     }
 
-    /// Runs a read, and ends it if it takes more than the limit.
+    /// Runs a read, and aborts it with an error if it uses more memory than the limit.
     pub(crate) async fn run<T: Send, E: From<MemoryDenied> + Send>(
         &self,
         read: BoxFuture<'_, Result<T, E>>,

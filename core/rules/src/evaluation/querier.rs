@@ -84,7 +84,8 @@ pub(crate) struct Querier {
     pub(crate) tenant: Tenant,
     /// The series in the shards. `None` in the unit tests of rules, which have all data in memory.
     pub(crate) stored: Option<SpanSeries>,
-    /// Results that are stored, but that the replica which is read may not have yet.
+    /// The latest results of rules. They have been written to the shards, but the replica that a
+    /// query reads may not have them yet.
     pub(crate) recent: Vec<Arc<Results>>,
     /// Given the name of a metric, tells whether the results in memory have all that the queries
     /// read of it, so that the shards need not be asked.

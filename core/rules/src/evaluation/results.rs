@@ -23,7 +23,8 @@ pub(crate) fn is_stale(value: &SampleValue) -> bool {
     *value == SampleValue::STALE
 }
 
-/// Whether two values differ at most as sums do whose terms were added in another order.
+/// Whether two sample values are equal except for floating-point rounding, such as that of sums
+/// added in a different order.
 pub(crate) fn is_close(a: &SampleValue, b: &SampleValue) -> bool {
     let are_close = |a: f64, b: f64| {
         a == b || (a.is_nan() && b.is_nan()) || (a - b).abs() <= 1e-12 * a.abs().min(b.abs())
@@ -77,12 +78,14 @@ impl Results {
     }
 }
 
-/// A source that adds results in memory to the stored series.
+/// A source of series for rule queries, which overlays the stored series with the rule results that
+/// are in memory.
 pub(super) struct WithResults<'a> {
     /// The results in memory, the earliest first.
     pub(super) results: Vec<&'a Results>,
     pub(super) stored: Option<&'a dyn SeriesSource>,
-    /// Given the name of a metric, tells whether the results have all that is read of it.
+    /// Given the name of a metric, tells whether the results in memory have all samples that
+    /// queries need of it, so that the stored series need not be read.
     pub(super) is_in_memory: fn(&str) -> bool,
     pub(super) memory: &'a MemoryCheck,
 }
@@ -117,7 +120,8 @@ impl SeriesSource for WithResults<'_> {
 }
 
 impl WithResults<'_> {
-    /// The stored series to read for a selector. `None` if they would add nothing to the results.
+    /// The source of stored series to read for a selector. `None` if there is none, or if the
+    /// results in memory already have all that is needed.
     fn stored_for(&self, matchers: &[Matcher]) -> Option<&dyn SeriesSource> {
         let names_one_in_memory = |matcher: &Matcher| {
             matcher.name() == METRIC_NAME

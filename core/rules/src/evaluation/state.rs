@@ -7,7 +7,8 @@ use tributary_time::{Millis, Timestamp};
 use super::alert::Alert;
 use crate::definition::Rule;
 
-/// The number of gaps above which the oldest two become one.
+/// The largest number of gaps in its recorded series that a rule group remembers. Above it, the
+/// oldest two are merged.
 const MAX_GAPS: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq)]

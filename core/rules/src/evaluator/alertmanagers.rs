@@ -39,10 +39,11 @@ const MAX_QUEUE_BYTES: usize = 32 << 20;
 /// than 1 MiB.
 const REQUEST_BYTES: usize = 512 << 10;
 const RESOLVE_EVERY: Duration = Duration::from_secs(30);
-/// How often a name is resolved while it has no address.
+/// The backoff between DNS lookups of an Alertmanager while no address is known for it.
 const RESOLVE_BACKOFF: Duration = Duration::from_secs(2);
 
-/// How often a local copy looks which of its notifications are due.
+/// The interval at which an edge's local copy checks which of its held-back notifications have to
+/// be sent.
 const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The queues of all Alertmanagers. The evaluator fills them, and [`run`](Self::run) empties them.
@@ -52,7 +53,8 @@ pub struct Alertmanagers {
     takeover: Option<watch::Receiver<Takeover>>,
     /// In a local copy, the notifications that wait until the edge takes over from its cores.
     standby: Arc<Mutex<Standby>>,
-    /// The role under which the latest notification in `standby` was evaluated.
+    /// The evaluator role that produced the latest notification in `standby`. Held-back
+    /// notifications are sent only while this role lasts.
     standby_role: Mutex<Option<Arc<dyn RoleCheck>>>,
 }
 
@@ -86,7 +88,8 @@ struct Queue {
 
 #[derive(Default)]
 struct Waiting {
-    /// The role under which the alerts were evaluated.
+    /// The evaluator role that produced the queued alerts. They are dropped once it has ended,
+    /// since the next evaluator sends them.
     role: Option<Arc<dyn RoleCheck>>,
     /// The JSON of each alert, by its labels.
     alerts: BTreeMap<Labels, Arc<str>>,
@@ -373,7 +376,8 @@ impl Queue {
         Some((waiting.role.clone()?, alerts.collect()))
     }
 
-    /// Removes alerts, unless a newer notification has replaced them.
+    /// Removes alerts from the queue after their request has ended, unless a newer notification has
+    /// replaced them meanwhile.
     fn remove(&self, alerts: &[Encoded]) {
         let mut waiting = self.waiting.lock();
         for (labels, alert) in alerts {

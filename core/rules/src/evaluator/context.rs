@@ -29,8 +29,9 @@ use crate::cluster::document::Key;
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::evaluation::{Correction, OwnMemory, Permits, Querier, Results};
 
-/// For how long late data may be examined without a pause, by its priority. The first is meant for
-/// the last hours of 1,000 services, and the second for the history of a few.
+/// For each priority, how long the search for incidents may work on late data before it is
+/// throttled. The first is sized for the last hours of 1,000 services, and the second for the
+/// history of a few.
 const REPLAY_BURSTS: [Duration; 2] = [Duration::from_secs(180), Duration::from_secs(60)];
 /// The least memory that a query may have, in bytes, however small `query.memory` is.
 const MIN_QUERY_BYTES: usize = 16 << 20;
@@ -40,15 +41,16 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_TIME: Duration = Duration::from_secs(20);
 /// The interval at which a task checks whether its data has arrived.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The time for which a reading of the watermarks is reused, for each edge. Reading them costs more
-/// with each edge.
+/// How long the edges' watermarks are cached, per edge. The time grows with the number of edges,
+/// since so does the cost of reading them.
 const FRESHNESS_LIFETIME_PER_EDGE: Duration = Duration::from_millis(5);
 const MAX_FRESHNESS_LIFETIME: Duration = Duration::from_secs(2);
-/// How long results wait to share a Raft entry with others, for each rule group beyond
-/// `FEW_GROUPS`.
+/// How long a rule group's results wait to share a Raft entry with those of others (group commit).
+/// This time is multiplied by the number of rule groups beyond `FEW_GROUPS`.
 const LINGER_PER_GROUP: Duration = Duration::from_micros(500);
 const FEW_GROUPS: u32 = 30;
-/// Results wait for others for at most their interval divided by this, and at most [`MAX_LINGER`].
+/// Limits how long results wait to share a Raft entry: at most their rule group's interval divided
+/// by this, and at most [`MAX_LINGER`].
 const INTERVAL_PER_LINGER: u32 = 100;
 const MAX_LINGER: Duration = Duration::from_millis(500);
 
@@ -63,14 +65,15 @@ pub(super) struct Context {
     /// A summary of the watermarks, which changes when data has arrived or has become late. Rule
     /// groups that wait for data subscribe to it.
     pub(super) arrivals: watch::Sender<Arrivals>,
-    /// The outages that no backfill heals yet, as they are saved. The lock is held while the saved
-    /// document is changed.
+    /// The outages of edges for which no backfill has been ordered yet, as they are saved. The lock
+    /// is held while the saved document is changed.
     pub(super) outages: Mutex<Outages>,
     /// When this core became the evaluator.
     pub(super) began_at: Timestamp,
     /// The number of points that one query may have.
     pub(super) max_points: usize,
-    /// The time in which all tenants together examine late data for incidents, by its priority.
+    /// For each priority, the token bucket that limits the time that all tenants together spend on
+    /// searching late data for incidents.
     pub(super) replays: [TimeShare; 2],
     memory: OwnMemory,
     engine: Engine,
@@ -96,10 +99,11 @@ pub(super) struct Position {
     pub(super) last_begun: Timestamp,
     /// Whether the rule group is caught up with the present.
     pub(super) is_current: bool,
-    /// The results of the rule group's latest passes.
+    /// The samples that the rule group has computed lately. Dependent rules read them from memory
+    /// until all replicas have them.
     pub(super) recent: Vec<Arc<Results>>,
-    /// The first timestamp of the last pass, from which on `recent` has all results. `None` if
-    /// there was no pass, or if a rule has failed in it.
+    /// The first timestamp of the rule group's latest batch of evaluations (a pass), from which on
+    /// `recent` has all results. `None` if there was no pass, or if a rule has failed in it.
     pub(super) complete_from: Option<Timestamp>,
     pub(super) corrections: mpsc::Sender<CorrectionRequest>,
 }
@@ -160,8 +164,8 @@ impl Context {
         self.rules.clock.now()
     }
 
-    /// How long the results of work with this interval wait, so that those of many rule groups share
-    /// their Raft entries.
+    /// How long the results of a task with this interval wait before they are saved, so that those
+    /// of many rule groups share one Raft entry (group commit).
     pub(super) fn linger(&self, interval: Millis) -> Duration {
         let groups = self.positions.lock().len() as u32;
         let linger = LINGER_PER_GROUP * groups.saturating_sub(FEW_GROUPS);

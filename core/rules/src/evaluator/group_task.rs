@@ -31,12 +31,14 @@ use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::evaluation::{Gap, GroupEvaluation, Inputs, MissingData, Results};
 use crate::slo;
 
-/// How long a timestamp waits at least. Samples that an edge has acknowledged need about a second
-/// to reach their shards.
+/// The minimum delay between the time at which a timestamp is due and its evaluation. Samples that
+/// an edge has acknowledged need about a second to reach their shards.
 const SETTLE: Millis = Millis::from_secs(2);
-/// The time after which a pass begins no further timestamp.
+/// The time limit of a pass, which evaluates consecutive timestamps and then stores their results
+/// together. After it, the pass begins no further timestamp.
 const PASS_TIME: Duration = Duration::from_secs(5);
-/// The largest number of timestamps in one pass, which limits the memory of its samples.
+/// The largest number of timestamps that are evaluated before their results are stored (one pass).
+/// It limits the memory of their samples.
 const PASS_TIMESTAMPS: usize = 20;
 /// How far back a rule group catches up. A backfill records what is older, so that alerts catch up
 /// soon.
@@ -44,8 +46,8 @@ const CATCH_UP: Millis = Millis::HOUR;
 /// How far back the backfill for skipped timestamps goes. A longer gap is more likely a jump of the
 /// clock than an outage.
 const MAX_BACKFILL: Millis = Millis::from_days(31);
-/// A task whose first timestamp is overdue by more than this follows a downtime of the cluster, and
-/// not a change of the evaluator.
+/// If the first evaluation of a task is overdue by more than this, the cluster is assumed to have
+/// been down. A shorter delay is only a failover of the evaluator.
 const DOWNTIME: Millis = Millis::from_secs(30);
 /// How long shards that cannot be read keep alerts from being resolved.
 const HOLD: Millis = Millis::from_mins(15);
@@ -57,7 +59,8 @@ const REPLICATION_TIME: Duration = Duration::from_secs(6);
 /// The longest sleep until a timestamp is due. After it the clock is read again, since it may have
 /// been set.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
-/// The longest wait before a due timestamp checks again whether to go on without missing data.
+/// The longest time between two checks of whether an evaluation that waits for missing data should
+/// go on without it.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 /// The built-in rule group with the alert `TributaryWatchdog`.
 const WATCHDOG_GROUP: &str = "tributary-watchdog";
@@ -164,7 +167,8 @@ impl GroupTask {
         task.remove().await
     }
 
-    /// Finds the series of the last timestamp of an earlier evaluator, by evaluating that again.
+    /// After a failover, finds out which series the previous evaluator wrote last, by evaluating
+    /// its last timestamp again. They need a stale marker when they end.
     async fn find_series(&mut self) {
         let state = self.evaluation.state.clone();
         let Some(time) = state.evaluated_at else { return };
@@ -184,7 +188,8 @@ impl GroupTask {
         self.evaluation.state = state;
     }
 
-    /// Carries out one pass if a timestamp is ready. Returns false if none was.
+    /// Evaluates the timestamps that are ready, stores the results and sends notifications (one
+    /// pass). Returns false if no timestamp was ready.
     async fn try_pass(&mut self) -> Result<bool, Deposed> {
         self.return_from_the_future();
         self.skip_old_timestamps();
@@ -201,8 +206,9 @@ impl GroupTask {
         Ok(true)
     }
 
-    /// Carries out a pass whose first timestamp is ready, and is evaluated without the `absent`
-    /// data.
+    /// Evaluates consecutive timestamps while they are ready, and then stores their samples, saves
+    /// the state and sends notifications. The first timestamp has to be ready, and `absent` is the
+    /// data that it lacks.
     async fn pass(&mut self, mut absent: Absent) -> Result<(), Deposed> {
         let began = Instant::now();
         let first = self.next_time();
@@ -300,7 +306,8 @@ impl GroupTask {
             && inputs.iter().all(|input| positions.get(input).is_some_and(|input| input.is_current))
     }
 
-    /// Goes on with the present if the cluster time was ahead, instead of waiting for that time.
+    /// Resets the rule group to the present if its last evaluation lies in the future, because the
+    /// cluster's clock was ahead. Otherwise it would wait until that time.
     fn return_from_the_future(&mut self) {
         let now = self.context.now();
         let state = &mut self.evaluation.state;
@@ -340,7 +347,8 @@ impl GroupTask {
         time + self.scheduled.group.query_offset
     }
 
-    /// Returns the data without which a timestamp is evaluated, or `None` if it has to wait.
+    /// Checks whether a timestamp can be evaluated now. Returns the data that the evaluation will
+    /// lack, or `None` if it has to wait.
     async fn ready(&self, time: Timestamp) -> Option<Absent> {
         let context = &self.context;
         let due_at = self.due_at(time);
@@ -431,8 +439,8 @@ impl GroupTask {
         Ok(())
     }
 
-    /// The latest results of this rule group and of those that it reads, and whether they have the
-    /// latest sample of each series at a time.
+    /// Returns the latest results in memory of this rule group and of those that it reads. The flag
+    /// is true if they include the latest sample of every series at `time`.
     fn recent_results(&self, time: Timestamp) -> (Vec<Arc<Results>>, bool) {
         let positions = self.context.positions.lock();
         let keys = self.scheduled.inputs.iter().chain([&self.scheduled.key]);
@@ -538,8 +546,9 @@ impl GroupTask {
         }
     }
 
-    /// Tells the metrics and the rule groups that wait for this one how far it is. `complete_from`
-    /// updates [`Position::complete_from`], which a backfill may have withdrawn.
+    /// Publishes the rule group's progress to the metrics and to the rule groups that wait for its
+    /// results. `complete_from` maps the old value of [`Position::complete_from`], which a backfill
+    /// may have cleared, to the new one.
     fn publish(
         &mut self,
         is_current: bool,

@@ -24,10 +24,11 @@ const PENDING: Millis = Millis::from_mins(2);
 /// How long a rule group counts as lagging after it has skipped timestamps, or two intervals if
 /// they are longer.
 const SKIPPED: Millis = Millis::from_mins(5);
-/// The number of tenants that the status names.
+/// The largest number of tenants with lagging rules that the cluster status names.
 const MAX_NAMED: usize = 5;
 
-/// The state of one tenant's alert.
+/// The state of the alert `TributaryRulesBehind` for a tenant whose rule groups do not keep their
+/// intervals.
 struct Lagging {
     since: Timestamp,
     sent_at: Option<Timestamp>,

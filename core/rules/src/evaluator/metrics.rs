@@ -61,7 +61,8 @@ metric_specs! {
     Gauge "tributary_incident_search_bytes" ["tenant"] => SEARCH_BYTES;
 }
 
-/// How long an unreadable state is reported, so that an alert can fire.
+/// How long a rule group's unreadable saved state counts in `tributary_rules_unreadable`, so that
+/// an alert on that metric can fire.
 const LOST_STATE: Millis = Millis::from_mins(15);
 
 pub(super) struct GroupMetrics {
@@ -75,7 +76,8 @@ pub(super) struct GroupMetrics {
 }
 
 pub(super) struct ExaminationMetrics {
-    /// The end of the latest step that was examined, or the epoch before the first.
+    /// The end of the latest step that was searched for incidents, or the Unix epoch if none has
+    /// been yet.
     pub(super) examined_to: Timestamp,
     pub(super) ongoing: usize,
     pub(super) bytes: usize,

@@ -42,10 +42,12 @@ use crate::cluster::Rules;
 use crate::cluster::document::{Key, Kind};
 use crate::cluster::health::EvaluatorReport;
 
-/// The interval at which a core checks whether it leads, and whether the rules have changed.
+/// The interval at which a core checks whether it leads the Raft group of the rule states, and
+/// whether the rules have changed.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// The pause between two inspections for tasks that have ended, for each running task. It applies
-/// while the rules stay the same, and is at most [`MAX_INSPECTION_PAUSE`].
+/// The pause between two checks for tasks that have ended and need a restart. It is multiplied by
+/// the number of running tasks, up to [`MAX_INSPECTION_PAUSE`], and applies while the rules stay
+/// the same.
 const INSPECTION_PAUSE_PER_TASK: Duration = Duration::from_millis(5);
 const MAX_INSPECTION_PAUSE: Duration = Duration::from_secs(3);
 
@@ -57,8 +59,8 @@ pub struct EvaluatorService {
     pub metrics: Arc<RuleMetrics>,
 }
 
-/// The tasks of a role. They are cancelled with it, at any point: a later evaluator repeats what
-/// was not saved.
+/// The tasks that run while this core is the evaluator. They are cancelled at any point when it
+/// loses that role, and the next evaluator repeats what was not saved.
 struct Tasks {
     context: Arc<Context>,
     running: BTreeMap<Key, Task<Result<(), Deposed>>>,

@@ -6,7 +6,8 @@ use tokio::time::Instant;
 
 /// The number of consecutive slow evaluations after which a rule group skips timestamps.
 const SLOW_EVALUATIONS: u32 = 3;
-/// How long a rule group may catch up at any pace. Just after an outage, all queries are slow.
+/// How long a rule group may catch up before it has to evaluate each timestamp within half of its
+/// interval. Just after an outage, all queries are slow.
 const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -17,16 +18,17 @@ pub(super) struct Pace {
 
 impl Pace {
     /// Counts consecutive slow evaluations. An evaluation is slow if it takes longer than the
-    /// interval. Half of that is enough once the rule group has been catching up for a while: its
-    /// alerts would be late for longer than the outage has lasted, and for ever if storing the
-    /// results takes the other half.
+    /// interval, or longer than half of it once the rule group has been catching up for
+    /// `GRACE_PERIOD`. At such a pace, catching up would take longer than the outage has lasted,
+    /// and for ever if storing the results takes the other half.
     pub(super) fn note_evaluation(&mut self, now: Instant, took: Duration, interval: Duration) {
         let is_overdue = self.catching_up_since.is_some_and(|since| now - since >= GRACE_PERIOD);
         let limit = if is_overdue { interval / 2 } else { interval };
         self.slow_evaluations = if took > limit { self.slow_evaluations + 1 } else { 0 };
     }
 
-    /// Notes the end of a pass. Returns whether to skip the timestamps that are due.
+    /// Records that a batch of evaluations (a pass) has ended. Returns whether the rule group is
+    /// too slow, and has to skip the timestamps that are due.
     pub(super) fn end_pass(&mut self, now: Instant, has_caught_up: bool) -> bool {
         let is_too_slow = self.slow_evaluations >= SLOW_EVALUATIONS;
         let is_catching_up = !has_caught_up && !is_too_slow;

@@ -23,15 +23,16 @@ const MAX_USUAL_LAG: Millis = PATIENCE.saturating_sub(LATE);
 /// How far the watermark of an edge is behind the clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Delay {
-    /// All rules wait for the edge, since its feed may not yet list a new service.
+    /// The edge has its usual lag. All rules on span metrics wait for it, since its feed may not
+    /// yet list a new service.
     OnTime,
-    /// Only the rules that the edge feeds wait for it.
+    /// The edge exceeds its usual lag by a little. Only the rules that read its data wait for it.
     Overdue,
     /// Rules go on without the edge, and are evaluated again when its data has arrived.
     Late,
 }
 
-/// A timestamp that is due.
+/// A rule evaluation that is due, with the facts that decide whether it waits longer for data.
 pub(super) struct Waiting<'a> {
     pub(super) time: Timestamp,
     pub(super) waited: Millis,

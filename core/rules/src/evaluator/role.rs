@@ -24,9 +24,11 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::evaluation::Points;
 
-/// How long a confirmation of the role holds. No other core can be elected sooner.
+/// How long this core may assume that it is still the evaluator after the cluster has confirmed
+/// that. No other core can be elected sooner.
 const LEASE: Duration = Duration::from_millis(500);
-/// The size in bytes from which on a Raft entry takes no further states.
+/// The size in bytes at which a Raft entry with saved states is full. Further states go into the
+/// next entry.
 const ENTRY_BYTES: usize = 512 << 10;
 /// The size in bytes above which a rule group's samples are written at once, without waiting for
 /// those of others.
@@ -39,36 +41,41 @@ struct Shared {
     cluster: Cluster,
     evaluator: Evaluator,
     has_ended: watch::Sender<bool>,
-    /// When the latest change was proposed that the cluster has accepted.
+    /// When this evaluator proposed its latest change that the cluster has accepted. The lease on
+    /// its role counts from then.
     confirmed: Mutex<Option<Instant>>,
-    /// States that wait for the next entry, which is proposed by the task that has `proposing`.
+    /// The states that wait to be saved with the next Raft entry. The task that holds the lock
+    /// `proposing` proposes it.
     unsaved: Mutex<DocumentChanges>,
     proposing: tokio::sync::Mutex<()>,
-    /// Samples that wait for those of other rule groups, and the writes that will have them.
+    /// The samples that rule groups have collected for one shared write to the shards, and the
+    /// future that starts this write after the linger time.
     gathered: Mutex<Option<(Vec<RequestSamples>, SharedFuture<Writes>)>>,
 }
 
 /// A future that any of the tasks that wait for it can drive, so each of them may be cancelled.
 type SharedFuture<T> = futures::future::Shared<BoxFuture<'static, T>>;
-/// The writes to each shard.
+/// The pending writes of rule results by shard, as futures that several tasks can await.
 type Writes = Arc<BTreeMap<u16, Vec<SharedFuture<Result<Ack, ProposeError>>>>>;
 
-/// Tells whether a role still lasts. The tests of the queues for Alertmanagers replace it.
+/// Tells whether this core is still the evaluator of the rules. It is a trait so that the tests of
+/// the Alertmanager queues can replace it.
 #[async_trait]
 pub(super) trait RoleCheck: Send + Sync {
     /// Whether this core still evaluates the rules. This asks the cluster, unless the cluster has
     /// just confirmed it.
     async fn is_held(&self) -> bool;
 
-    /// Whether this core knows that it has lost the role.
+    /// Whether this core already knows that it is no longer the evaluator. This does not ask the
+    /// cluster.
     fn has_ended(&self) -> bool;
 }
 
-/// The role has ended, so its tasks end too.
+/// The error that this core is no longer the evaluator of the rules, so that its tasks have to end.
 #[derive(Debug)]
 pub(super) struct Deposed;
 
-/// Why some samples were not stored or deleted, although this core still has the role.
+/// Why some samples were not stored or deleted, although this core is still the evaluator.
 #[derive(Debug, Error)]
 pub(super) enum WriteError {
     #[error(transparent)]
@@ -78,7 +85,8 @@ pub(super) enum WriteError {
 }
 
 impl Role {
-    /// Takes the role from any other core.
+    /// Makes this core the evaluator of the rules, with a higher epoch than any earlier evaluator.
+    /// `None` if the cluster does not accept that.
     pub(super) async fn claim(cluster: &Cluster, now: Timestamp) -> Option<Role> {
         // Epochs follow the clock, since shards that were restored from a backup know those of
         // another cluster.
@@ -103,7 +111,8 @@ impl Role {
         self.0.has_ended.send_replace(true);
     }
 
-    /// Saves states, together with those of other tasks.
+    /// Saves states, such as those of rule groups, through Raft. The waiting states of other tasks
+    /// share the entry.
     pub(super) async fn save(&self, states: DocumentChanges) -> Result<(), Deposed> {
         self.save_soon(states, Duration::ZERO).await
     }
@@ -135,8 +144,9 @@ impl Role {
         if self.has_ended() { Err(Deposed) } else { Ok(()) }
     }
 
-    /// Makes the shards reject the writes of earlier evaluators. A shard that misses this does so
-    /// from this one's first write on.
+    /// Makes all shards reject the writes of earlier evaluators, by sending them an empty write
+    /// with this evaluator's epoch. A shard that misses it learns the epoch from this evaluator's
+    /// first real write.
     pub(super) async fn fence_shards(&self) {
         let nothing = RuleWrite::Samples(tributary_model::DeltaSet::default().encode().into());
         let _ = self
@@ -179,7 +189,8 @@ impl Role {
         Ok(written.and(refused.map_err(WriteError::TooLarge)))
     }
 
-    /// Adds samples to the next shared writes. The first to do so decides when these begin.
+    /// Adds samples to a write to the shards that several rule groups share, and returns its
+    /// future. The write starts after the `linger` of the first caller.
     fn gather(&self, samples: RequestSamples, linger: Duration) -> SharedFuture<Writes> {
         let mut gathered = self.0.gathered.lock();
         let (pending, writes) = gathered.get_or_insert_with(|| {
@@ -258,8 +269,8 @@ impl Role {
         }
     }
 
-    /// Combines the responses of shards into the first error, if any. Ends the role if a shard
-    /// knows a later one.
+    /// Combines the responses of shards into the first error, if any. If a shard knows a later
+    /// evaluator, this core gives up the role.
     fn outcome(
         &self,
         responses: Vec<Result<Ack, ProposeError>>,

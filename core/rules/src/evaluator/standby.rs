@@ -11,14 +11,16 @@ use crate::cluster::takeover::Takeover;
 /// How long a resolved alert is remembered. The evaluator repeats it for less time.
 const REMEMBERED: Millis = Millis::from_mins(20);
 
-/// The latest notification of each alert, by its labels.
+/// The notifications that an edge's local copy holds back while its cores send the alerts: the
+/// latest one of each alert, by its labels.
 #[derive(Default)]
 pub struct Standby(BTreeMap<Labels, Known>);
 
 struct Known {
     latest: Notification,
     is_new: bool,
-    /// Whether the alert was firing when it was last passed on. `None` if it never was passed on.
+    /// Whether the alert was firing when it was last released for sending. `None` if it has always
+    /// been held back.
     was_firing: Option<bool>,
 }
 
@@ -28,8 +30,9 @@ impl Standby {
         self.0.insert(latest.labels.clone(), Known { latest, is_new: true, was_firing });
     }
 
-    /// Returns the notifications to pass on, each with whether its alert has begun or ended. An
-    /// alert that is no longer repeated ends when it expires.
+    /// Returns the held-back notifications that the edge has to send because of `takeover`, each
+    /// with whether its alert has just begun or ended. An alert that is no longer repeated ends
+    /// when it expires.
     pub(super) fn take_due(
         &mut self,
         takeover: Takeover,

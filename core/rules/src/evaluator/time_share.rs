@@ -10,9 +10,10 @@ use tokio::time::Instant;
 const PAUSE_FACTOR: u32 = 120;
 
 pub(super) struct TimeShare {
-    /// The work that may be done at once after a long pause.
+    /// How long work may run without a pause when the token bucket is full.
     burst: Duration,
-    /// The time at which all work so far has been paid for.
+    /// The time at which the pauses that are owed for all work so far have passed, so that the
+    /// token bucket is full again.
     paid_at: Mutex<Instant>,
 }
 

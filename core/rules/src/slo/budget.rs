@@ -14,8 +14,8 @@ use super::{FAILED, Objective, Objectives, nanoseconds};
 
 pub const PERIOD: Millis = Millis::from_days(30);
 
-/// The requests of a service in the last 30 days, by one of its objectives. A sampled span counts
-/// for all requests that it stands for.
+/// The error budget of one SLO of a service: its requests and its bad requests in the last 30 days.
+/// A sampled span counts for all requests that it stands for.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Budget {
     pub service: String,
@@ -100,7 +100,8 @@ struct Requests {
     seen: f64,
 }
 
-/// Returns the number of slow requests, and the range in which it lies for certain.
+/// Returns the estimated number of requests that took longer than `within_ns`, and its certain
+/// lower and upper bounds from the nearest bucket bounds.
 fn count_slow(
     histogram: FineHistogram<'_>,
     within_ns: u64,

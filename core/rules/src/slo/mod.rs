@@ -42,7 +42,7 @@ struct ServiceTargets {
     availability: Option<f64>,
     latency: Option<f64>,
     within: Option<Millis>,
-    /// How long the service may be without requests.
+    /// How long the service may be without requests before the alert `ServiceSilent` fires.
     silent_for: Option<Millis>,
     notify: bool,
 }

@@ -19,19 +19,20 @@ pub(crate) const SILENT_GROUP: &str = "alerts without notifications";
 /// The metric with the default threshold of each service whose history has been examined. The
 /// evaluator provides it.
 pub(crate) const THRESHOLD_METRIC: &str = "slo:default_threshold:seconds";
-/// The total size in bytes of the service names that one rule lists for a derived threshold.
-/// Further services get further rules.
+/// The size limit, in bytes, for the service names in the matcher of one SLO rule with a derived
+/// latency threshold. Further services get further rules.
 const LISTED_BYTES: usize = 4 << 10;
 
-/// The windows, by the interval at which they are evaluated. Long ones change slowly, and take
-/// longer to read.
+/// The windows over which burn rates are recorded. Each entry is a rule group: its name, its
+/// interval, and its windows. Long windows are evaluated less often, since they change slowly and
+/// take longer to read.
 const WINDOWS: [(&str, &str, &[&str]); 2] = [
     ("short windows", "1m", &["5m", "30m", "1h"]),
     ("long windows", "5m", &["2h", "6h", "1d", "3d"]),
 ];
 /// A long and a short window, with the burn rate that both have to exceed.
 type WindowPair = (&'static str, &'static str, f64);
-/// The pairs of windows of each severity.
+/// The burn rate alerts: for each severity, the two pairs of windows of which either raises it.
 const ALERTS: [(&str, [WindowPair; 2]); 2] = [
     ("critical", [("1h", "5m", 14.4), ("6h", "30m", 6.0)]),
     ("warning", [("1d", "2h", 3.0), ("3d", "6h", 1.0)]),
@@ -41,7 +42,7 @@ const ALERTS: [(&str, [WindowPair; 2]); 2] = [
 /// hundred requests.
 const LEAST_BAD_REQUESTS: u32 = 10;
 
-/// Services that have the same objective, as a matcher.
+/// An SLO, with the PromQL label matcher that selects the services that have it.
 struct Class<T = Objective> {
     objective: T,
     matcher: String,
@@ -79,7 +80,8 @@ pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
         .expect("text can be encoded")
 }
 
-/// Returns a source that reads the requests for all windows of a rule group at once.
+/// Wraps `source` so that the SLO rules of the rule group `group` share one read of the requests
+/// for all their burn rate windows.
 pub(crate) fn sharing_windows(
     source: SpanSeries,
     tenant: &Tenant,
@@ -105,7 +107,7 @@ pub(crate) fn sharing_windows(
     source.sharing_ranges(request, ranges.collect())
 }
 
-/// Whether the rules of the objectives record this metric. They read only its latest samples.
+/// Whether the built-in SLO rules record this metric. They read only its latest samples.
 pub(crate) fn is_recorded(metric: &str) -> bool {
     metric.starts_with("slo:") && metric != THRESHOLD_METRIC
 }
@@ -137,7 +139,8 @@ fn classes<T: Copy + PartialEq>(
     classes
 }
 
-/// The services whose history has given them a longer threshold.
+/// Groups the services for which a longer latency threshold was derived from their history, by
+/// their objective. Each group has the matcher that selects its services.
 fn derived_classes(objectives: &Objectives, naming: &Naming) -> Vec<Class> {
     let mut lists = Vec::<(Objective, Vec<&String>, usize)>::new();
     for service in objectives.thresholds.keys() {
@@ -172,8 +175,10 @@ fn matcher<'a>(
     format!("{}{operator}{}", naming.service, Value::from(pattern))
 }
 
-/// The end of an expression, which leaves out the services that have another default threshold, or
-/// none yet. Otherwise a service that always waits for a model would alert in its first minutes.
+/// Returns the PromQL suffix that limits a rule with the default latency threshold to the services
+/// whose history has confirmed that threshold. It is empty for other objectives. Without it, a
+/// service that always waits for a model would alert in its first minutes, before it has a
+/// threshold of its own.
 fn only_with_threshold(objective: &Objective, naming: &Naming) -> String {
     match objective.within {
         Some(within) if objective.is_default && !objective.is_derived => {

@@ -14,23 +14,26 @@ use tributary_time::{Millis, Timestamp};
 
 use super::USUAL_WITHIN;
 
-/// The thresholds of all services whose history has been examined.
+/// The default SLO latency threshold of each service whose history has been examined, by the
+/// service's name.
 pub(crate) type Thresholds = BTreeMap<String, Millis>;
 
 const HISTORY_HOURS: i64 = 7 * 24;
-/// A service with fewer hours of history is judged by shorter steps, since one incident may touch
-/// most of its hours.
+/// The hours of history below which a service's latency threshold is derived from the p99 of
+/// 5-minute steps instead of whole hours, since one incident may touch most of its hours.
 const YOUNG_HOURS: i64 = 6;
 const SHORT_STEP: Millis = Millis::from_mins(5);
-/// The thresholds to choose from, in seconds. Each one that is in use takes nine rules.
+/// The values that a derived SLO latency threshold can have, in seconds. They are few, since each
+/// one that is in use takes nine rules.
 const CHOICES_S: [i64; 10] = [1, 2, 5, 10, 20, 60, 120, 300, 900, 3600];
-/// A threshold is at least this many times the usual p99.
+/// The minimum ratio of a newly derived SLO latency threshold to the service's usual p99.
 const MARGIN: f64 = 1.5;
 /// The limit for the total size of the service names, which are stored in the cluster metadata.
 /// Further services get no threshold.
 const MAX_NAMES_BYTES: usize = 512 << 10;
 
-/// Returns the thresholds that the last seven days suggest, given the present ones.
+/// Derives each service's default SLO latency threshold from its last seven days. A threshold in
+/// `present` is kept while it still fits.
 pub(crate) async fn derive_thresholds(
     source: &SpanSeries,
     tenant: &Tenant,
@@ -72,7 +75,7 @@ pub(crate) async fn derive_thresholds(
     Ok(fitting.collect())
 }
 
-/// The requests of a tenant up to a time.
+/// Reads the past latencies of a tenant's services up to `now`, to derive their SLO thresholds.
 struct History<'a> {
     source: &'a SpanSeries,
     tenant: &'a Tenant,

@@ -29,8 +29,8 @@ pub(super) fn rewrite(mut template: gotmpl::Template) -> Result<gotmpl::Template
 struct Rewriter {
     /// The variables that are declared at the current position.
     variables: Vec<String>,
-    /// The number of parentheses and fields around the current position. The execution recurses for
-    /// each.
+    /// The nesting depth of parentheses and field accesses at the current position in the template.
+    /// It is limited, since the execution recurses for each level.
     depth: usize,
 }
 
@@ -109,7 +109,8 @@ impl Rewriter {
         Ok(())
     }
 
-    /// Returns the words of a command that has the value of an expression.
+    /// Rewrites a template expression, and returns the words of a command that evaluates to it. For
+    /// example, `.a` becomes `_field . "a"`.
     fn words(&mut self, expression: Expr) -> Result<Vec<Expr>, InvalidTemplate> {
         let pos = expression.pos();
         let outside = self.depth;
@@ -147,7 +148,8 @@ impl Rewriter {
     }
 }
 
-/// Puts several words in parentheses.
+/// Turns the words of a template command into one expression, by putting them in parentheses if
+/// there are several.
 fn group(pos: Pos, mut args: Vec<Expr>) -> Expr {
     if args.len() == 1 {
         return args.remove(0);
@@ -159,7 +161,8 @@ fn pipe_of(command: CommandNode) -> PipeNode {
     PipeNode { pos: command.pos, decl: Vec::new(), commands: vec![command], is_assign: false }
 }
 
-/// A call of a function. Without an argument, it takes the value from the pipe.
+/// Builds the template command that calls `function`. Without an argument, it takes its value from
+/// the pipeline.
 fn call(pos: Pos, function: &str, argument: Option<Expr>) -> CommandNode {
     let name = Expr::Identifier(pos, function.into());
     CommandNode { pos, args: [name].into_iter().chain(argument).collect() }

@@ -105,7 +105,8 @@ pub(super) fn exists(name: &str) -> bool {
         || FUNCTIONS.iter().any(|(known, _)| *known == name)
 }
 
-/// The arguments of a function that takes only text.
+/// Converts the arguments of the template function `name` to `N` strings. Fails if their number or
+/// their types differ.
 pub(super) fn texts<'a, const N: usize>(
     name: &str,
     arguments: &'a [Value],

@@ -203,7 +203,8 @@ fn map(labels: &Labels) -> Value {
     Value::Map(Arc::new(labels.iter().map(|(name, value)| (name.into(), text(value))).collect()))
 }
 
-/// The message of an error without its position, which the prelude has shifted.
+/// The message of a template error without its position, which is wrong because `PRELUDE` was put
+/// before the user's text.
 fn describe(error: &gotmpl::TemplateError) -> String {
     use gotmpl::TemplateError::{Exec, Lex, Parse};
     match error {

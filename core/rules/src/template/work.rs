@@ -19,16 +19,19 @@ pub(super) const VALUE: &str = "_value";
 pub(super) const PRINTED: &str = "_printed";
 pub(super) const FORMAT: &str = "_format";
 
-/// The work of a node, of a call, and of each element of a list or a map.
+/// The units of a template's work limit that each syntax node, each call, and each element of a
+/// list or a map costs.
 const STEP_UNITS: usize = 32;
-/// The work of compiling a regular expression, and of each character class in it.
+/// The units of a template's work limit that compiling a regular expression costs, and each
+/// character class in it again.
 const REGEX_UNITS: usize = 4096;
 
 thread_local! {
     static USED: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Runs one expansion, and returns its work too.
+/// Runs one expansion of a template, and returns its result with the units of work that it has
+/// used.
 pub(super) fn measured<T>(expand: impl FnOnce() -> T) -> (T, usize) {
     USED.set(0);
     (expand(), USED.get().min(Limit::TEMPLATE_WORK.allowed))
@@ -39,13 +42,15 @@ pub(super) fn charge(units: usize) -> Result<()> {
     Limit::TEMPLATE_WORK.check(USED.get()).map_err(fail)
 }
 
-/// Charges the nodes of a body, whose number is the argument. It prints nothing.
+/// The template function that counts the syntax nodes of a body toward the work limit. Its argument
+/// is their number. It prints nothing.
 pub(super) fn step(arguments: &[Value]) -> Result<Value> {
     let nodes = arguments.first().and_then(Value::as_float).unwrap_or_default() as usize;
     charge(STEP_UNITS * (1 + nodes)).map(|()| text(""))
 }
 
-/// Charges a computed value by its size, and returns it.
+/// The template function that counts a computed value toward the work limit by its size, and
+/// returns it unchanged.
 pub(super) fn value(arguments: &[Value]) -> Result<Value> {
     let value = arguments.last().unwrap_or(&Value::Nil);
     // The parts of a value may be shared, so that few bytes stand for very many. The limit ends the
@@ -64,8 +69,9 @@ pub(super) fn value(arguments: &[Value]) -> Result<Value> {
     Ok(value.clone())
 }
 
-/// Charges an argument that a function such as `printf` may write many times, and returns it. It
-/// has to be small.
+/// The template function that counts an argument of a function such as `printf` toward the work
+/// limit, and returns it unchanged. It also limits the argument's size, since that may be written
+/// many times.
 pub(super) fn printed(arguments: &[Value]) -> Result<Value> {
     let before = USED.get();
     let value = value(arguments)?;
@@ -73,7 +79,9 @@ pub(super) fn printed(arguments: &[Value]) -> Result<Value> {
     Ok(value)
 }
 
-/// Charges and returns the format of `printf`, in which each verb can ask for 64 KiB of padding.
+/// The template function that counts the format string of `printf` toward the work limit, and
+/// returns it unchanged. It also limits the number of verbs, since each can ask for 64 KiB of
+/// padding.
 pub(super) fn format(arguments: &[Value]) -> Result<Value> {
     let format = printed(arguments)?;
     let verbs = format.as_str().unwrap_or_default().matches('%').count();
@@ -81,8 +89,8 @@ pub(super) fn format(arguments: &[Value]) -> Result<Value> {
     Ok(format)
 }
 
-/// Compiles a regular expression within the limits of queries, and charges it and its search of a
-/// text.
+/// Compiles a regular expression within the limits of queries. The compilation and a search of
+/// `input` count toward the template's work limit.
 pub(super) fn regex(pattern: &str, input: &str) -> Result<Regex> {
     let mut budget = RegexBudget::default();
     let pattern = budget.add_capturing(pattern).map_err(fail)?;

@@ -45,7 +45,8 @@ const SAVE_EVERY: Duration = Duration::from_secs(1);
 /// the cluster it is retried without limit, since no operator would order it again.
 const HEALING_RETRIES: u32 = 120;
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
-/// The tenants that are healed at the same time, so that a long backlog does not delay all others.
+/// The number of tenants whose backfills for edge outages run at the same time, so that one long
+/// backfill does not delay all others.
 const CONCURRENT_HEALINGS: usize = 2;
 /// How long a backfill is listed after it was ordered, if it has finished.
 const LISTED: Millis = Millis::from_days(7);
@@ -217,8 +218,8 @@ impl BackfillTask<'_> {
         Ok(())
     }
 
-    /// Returns the last timestamp to fill in, once the task of the rule group has passed it. So the
-    /// two do not write the same samples at once.
+    /// Waits until the regular evaluation of the rule group has passed the backfill's last
+    /// timestamp, and returns that timestamp. So the two never write the same samples at once.
     async fn await_last_timestamp(&self, scheduled: &ScheduledGroup) -> Result<Timestamp, Failure> {
         let Backfill { to, ordered_at, .. } = self.order;
         let group = &scheduled.group;

@@ -17,11 +17,13 @@ use crate::evaluation::{Alert, EvaluationError, Inputs, PresentAlerts, Results, 
 pub(super) struct Replay {
     /// The pending and firing alerts. `None` before the first chunk.
     alerts: Option<Vec<Alert>>,
-    /// The labels of the active alerts that the stored series show to have fired at their time.
+    /// The labels of the active alerts that already fired in the original evaluation, as the stored
+    /// series `ALERTS` show.
     fired: BTreeSet<Labels>,
 }
 
-/// All that the replay of one chunk reads. The time in `inputs` does not matter.
+/// The inputs for evaluating an alerting rule again for one chunk of past timestamps. The time in
+/// `inputs` is ignored.
 pub(super) struct Chunk<'a> {
     pub(super) rule: &'a Rule,
     pub(super) alerting: &'a Alerting,
@@ -36,7 +38,9 @@ pub(super) struct Chunk<'a> {
 }
 
 impl Replay {
-    /// Returns the samples of the alerts, and those alerts that have ended without having fired.
+    /// Steps the rule's alerts through the timestamps of a chunk. Returns their samples of `ALERTS`
+    /// and `ALERTS_FOR_STATE`, and the alerts that have ended and did not fire in the original
+    /// evaluation.
     pub(super) async fn run(
         &mut self,
         chunk: &Chunk<'_>,
@@ -110,8 +114,9 @@ impl Chunk<'_> {
         by_time
     }
 
-    /// The alerts that were stored for the first timestamp. `found` are those that the rule finds
-    /// there.
+    /// Rebuilds the alerts that were active at the first timestamp from the stored series
+    /// `ALERTS_FOR_STATE`. An alert that another rule may have written is included only if it is in
+    /// `found`, this rule's result for that timestamp.
     fn first_alerts(&self, found: &[Alert]) -> Vec<Alert> {
         let time = self.steps.start;
         let now = time + self.inputs.group.query_offset;

@@ -89,8 +89,9 @@ impl RuleFill<'_> {
         Ok(points)
     }
 
-    /// Waits for the edges that are about to send the data up to a time. Fails if the chunk must not
-    /// be written.
+    /// Waits for the edges that are about to send their data up to `time`, and returns the data
+    /// that is still missing. Fails if the rule group was deleted, or if the data is too incomplete
+    /// for the backfill to write results.
     async fn await_data(&self, time: Timestamp) -> Result<Absent, Failure> {
         let RuleFill { context, scheduled, rule, .. } = *self;
         let mut rules = scheduled.group.rules.iter().zip(&scheduled.reads_spans);
@@ -126,7 +127,8 @@ impl RuleFill<'_> {
         }
     }
 
-    /// The series that the rule may have written.
+    /// Reads the stored samples of all series that the rule may have written, in the range of
+    /// `steps`.
     async fn read_stored(&self, steps: Steps) -> Result<Samples, Failure> {
         let RuleFill { context, scheduled: ScheduledGroup { tenant, .. }, rule, .. } = *self;
         let mut stored = Samples::new();
@@ -151,7 +153,8 @@ impl RuleFill<'_> {
         Ok(stored)
     }
 
-    /// Hands a correction to the task of the rule group, and waits until that has saved it.
+    /// Passes the corrections of the rule's alerts to the task that evaluates its rule group, and
+    /// waits until that has saved them.
     async fn correct(&self, correction: Correction) -> Result<(), Failure> {
         let positions = &self.context.positions;
         let task = positions.lock().get(&self.scheduled.key).map(|own| own.corrections.clone());
@@ -200,7 +203,8 @@ impl RuleFill<'_> {
         self.namesakes.iter().any(|other| other.may_write(series))
     }
 
-    /// Whether the rule has found the alert to which a series belongs.
+    /// Whether a stored series of `ALERTS` or `ALERTS_FOR_STATE` belongs to an alert that this rule
+    /// has produced in the backfill, whose samples are `wanted`.
     fn has_alert_of(&self, series: &Labels, wanted: &Samples) -> bool {
         let mut labels = series.clone();
         labels.set(METRIC_NAME, ALERTS_FOR_STATE);

@@ -12,8 +12,9 @@ use crate::evaluator::notification::{Notification, VALID, with_tenant};
 /// its shorter window contains the incident.
 const SLO_WINDOW: Millis = Millis::from_hours(6);
 
-/// The delay of an incident's first alert, unless it is an outage. The services of one incident get
-/// slow enough for a record one after the other, and their records are merged within this time.
+/// The delay of an incident's first alert, unless it is an outage. The services of one incident
+/// often cross the latency threshold one after the other, and their separate records are merged
+/// within this time.
 const MERGING: Millis = Millis::from_mins(2);
 
 /// Whether the first alert of an incident that goes on can be sent.

@@ -8,11 +8,11 @@ use tributary_query::source::MAX_HOLD;
 use tributary_query::span_series::Freshness;
 use tributary_time::{Millis, Timestamp};
 
-/// How long a step waits beyond the watermarks, which is until the next flush. An SDK sends a span
-/// some seconds after its end, when its window has been flushed once already.
+/// How far the search for incidents stays behind the edges' watermarks: one more flush. An SDK
+/// sends a span some seconds after its end, when its window has been flushed once already.
 pub(super) const SETTLE: Millis = Millis::from_secs(10);
-/// A region whose edges have all signed off lacks data for this long. By then its services are
-/// forgotten, so they do not count as stopped.
+/// How long a region counts as lacking data after all its edges have signed off. By then the search
+/// for incidents has forgotten its services, so they are not reported as stopped.
 const SIGNED_OFF: Millis = Millis::from_hours(4);
 
 /// Computes up to when the data can be examined, and the gaps of the regions that lack data.

@@ -26,7 +26,8 @@ use crate::evaluator::readiness::Delay;
 use crate::evaluator::role::{Deposed, RoleCheck};
 use crate::slo::Objectives;
 
-/// The interval at which the task looks whether a step that is due has arrived.
+/// The interval at which the search for incidents checks whether the data of an overdue 30-second
+/// step has arrived.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The backoff after a read has failed.
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
@@ -37,23 +38,25 @@ const GROWING_CHECK_INTERVAL: Duration = Duration::from_secs(11);
 const QUICK_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// The usual interval of the checks for late data.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// The interval of the checks is at least this times the number of tenants, so that all their
-/// checks together cost little.
+/// The minimum interval between a tenant's checks for late data is this time multiplied by the
+/// number of tenants, so that the checks of all tenants together cost little.
 const CHECK_INTERVAL_PER_TENANT: Duration = Duration::from_millis(500);
 /// A check for late data is followed by a pause of at least this many times its duration.
 const CHECK_PAUSE_FACTOR: u32 = 400;
 /// The factor that replaces `CHECK_PAUSE_FACTOR` while late data is arriving.
 const GROWING_PAUSE_FACTOR: u32 = 40;
-/// The longest pause between two checks. A check also takes long while a shard has no leader, which
-/// must not suspend the checks for hours.
+/// The longest pause between two checks for late data. The pause grows with a check's duration, but
+/// a check also takes long while a shard has no leader, which must not suspend the checks for
+/// hours.
 const MAX_CHECK_PAUSE: Duration = Duration::from_secs(15 * 60);
-/// How long the checks wait for the next step to confirm again that the history is unchanged.
+/// How long the checks for late data are postponed each time that the stored span metrics are found
+/// unchanged. It is one and a half steps, so that the next step can postpone them again.
 const UNCHANGED_PAUSE: Duration = Millis::from_ms(3 * STEP.as_ms() / 2).to_duration();
 /// The size of a tenant's state from which on its search runs off the async runtime. A search with
 /// less state computes too briefly to be worth a thread of its own.
 const LARGE_STATE_BYTES: usize = 256 << 10;
-/// The time after its start in which the task checks at the quick interval, since a new node often
-/// receives history.
+/// How long after its start the task checks for late data at `QUICK_CHECK_INTERVAL`, since a new
+/// node often receives historical data.
 const YOUNG: Duration = Duration::from_secs(60);
 /// An alert is repeated for this long after it was last known to fire: as resolved, in case an
 /// Alertmanager was unreachable, or as firing, while the search fails.
@@ -71,15 +74,17 @@ pub(in crate::evaluator) struct IncidentTask {
     error: Option<String>,
     /// The incidents whose alerts have fired lately, with the time at which they last did.
     last_firing: BTreeMap<String, Timestamp>,
-    /// An incident fires only if it shows after this time. After a downtime or a restore, the
-    /// Alertmanagers have resolved all alerts, and a record may only seem to go on.
+    /// An incident's alert fires only if the incident was still visible in the data after this
+    /// time. After a downtime or a restore, the Alertmanagers have resolved all alerts, and an
+    /// incident that is recorded as ongoing may have ended.
     shown_after: Timestamp,
     /// Whether all shards could be read a moment ago.
     has_all_shards: bool,
     began: Instant,
     /// When the task next checks for late data, indexed by priority.
     check_at: [Instant; 2],
-    /// Until this time the checks wait, since the last step has shown that the history is unchanged.
+    /// The time until which the checks for late data are postponed, because the stored span metrics
+    /// were unchanged at the last step.
     unchanged_until: Instant,
 }
 
@@ -166,7 +171,8 @@ impl IncidentTask {
         is_read.then(|| present(&freshness, &members, self.context.now()))
     }
 
-    /// The work that waits, the most important first, each with the time from which on it is due.
+    /// Lists the pending checks and replays of late data, the most important first, each with the
+    /// time at which it is due.
     fn work_on_late_data(&self, now: Instant) -> Vec<(Instant, Work<'static>)> {
         let check = |priority| {
             let due_at = self.check_at[priority as usize];
@@ -181,8 +187,8 @@ impl IncidentTask {
         Priority::ALL.into_iter().map(check).chain(ready.map(replay)).collect()
     }
 
-    /// Schedules the next work of the same kind. The longer the last has taken, the longer the
-    /// pause.
+    /// Schedules the next check or replay of late data after `work` has taken `duration`. The
+    /// longer it has taken, the longer the pause.
     fn pause_after(&mut self, work: Work<'_>, duration: Duration) {
         match work {
             Work::Follow(_) => self.compare_history(),
@@ -203,8 +209,8 @@ impl IncidentTask {
         }
     }
 
-    /// Delays the checks for late data while the history stays as they have found it. When it
-    /// changes, they are due at once.
+    /// Postpones the checks for late data while the revision of the stored span metrics is the one
+    /// that they last saw. When it changes, they are due at once.
     fn compare_history(&mut self) {
         // A step that lacks some data leaves it to the checks, although it was not late.
         let is_complete = self.has_all_shards && self.error.is_none();
@@ -221,7 +227,8 @@ impl IncidentTask {
         }
     }
 
-    /// Does one piece of work, and saves its results.
+    /// Examines new data for incidents, checks for late data or replays it, as `work` says, and
+    /// saves the results.
     async fn work(&mut self, work: Work<'_>) -> Result<(), Deposed> {
         self.watcher.limit_memory(self.memory_share_bytes());
         let IncidentTask { context, tenant, watcher, .. } = self;

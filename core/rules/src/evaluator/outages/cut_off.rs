@@ -17,7 +17,8 @@ use crate::evaluator::readiness::{PATIENCE, late_edges};
 use crate::evaluator::role::{Deposed, RoleCheck};
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// The lag of an edge at which its tenants are told. A restart of its machine takes less.
+/// The lag of an edge from which on its tenants get the alert `TributarySiteCutOff`. A restart of
+/// its machine takes less.
 const CUT_OFF: Millis = Millis::from_mins(2);
 /// The most services or jobs that an alert names.
 const MAX_NAMES: usize = 50;

@@ -19,13 +19,14 @@ use crate::evaluator::role::Deposed;
 /// How long an edge has to be back before its outage is healed. If it was down, its clients still
 /// have the data of the outage, and retry with a backoff.
 const SETTLE: Millis = Millis::from_secs(20);
-/// The shortest part in which the outage of an edge that is still late is healed. An edge may stay
-/// late for good, for example on a link that is too slow.
+/// The least amount of backlog that a still lagging edge has to have delivered before the rules are
+/// evaluated again for that part of its outage. This cannot wait for the outage to end, since an
+/// edge may stay late for good, for example on a link that is too slow.
 const MIN_PART: Millis = Millis::from_mins(5);
 
 #[derive(Default)]
 pub(in crate::evaluator) struct Healer {
-    /// Since when the edges that have an outage are no longer late.
+    /// For each edge with a recorded outage that has caught up again, the time at which it did.
     back_since: BTreeMap<EdgeId, Timestamp>,
 }
 

@@ -21,8 +21,9 @@ pub(in crate::evaluator) fn feeds(
     late_edge(context, edge, scheduled, rule).is_some()
 }
 
-/// Returns the data that each of some rules lacks, by the rule's id. An edge is missing until its
-/// clients have had time to retry, and in the results of other rules until those are healed.
+/// Returns the data that each of `rules` lacks, by the rule's id. Besides the `late` edges, an edge
+/// that is back counts as missing until its clients have had time to retry. For a rule that reads
+/// the results of other rules, it counts until the backfill `healing` has recomputed that rule.
 pub(in crate::evaluator) fn missing_data<'a>(
     context: &Context,
     scheduled: &ScheduledGroup,
@@ -61,7 +62,8 @@ pub(in crate::evaluator) fn unhealed<'a>(
     }
 }
 
-/// The edges of some outages, each with the beginning of its outage as its watermark.
+/// Converts outages to the watermarks of their edges. Each watermark is the start of the edge's
+/// outage.
 pub(in crate::evaluator) fn as_watermarks(
     context: &Context,
     outages: &Outages,

@@ -24,8 +24,9 @@ use super::role::Deposed;
 use crate::cluster::backfill::OUTAGES;
 use crate::cluster::document::pack;
 
-/// How long an outage can have lasted when it is first noticed. An edge with an older watermark is
-/// new, or was not waited for, and the data from which older values were recorded may have expired.
+/// How far back the start of an edge's outage is dated at most when it is first noticed. An edge
+/// with an older watermark is new, or was not waited for. Older recorded values must not be
+/// recomputed, since their raw data may have expired.
 const MAX_UNNOTICED: Millis = Millis::from_mins(10);
 
 /// Records an outage for each of the `late` edges, which are late at `time`, and saves the

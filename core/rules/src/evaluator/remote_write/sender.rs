@@ -21,20 +21,24 @@ use super::metrics::TargetMetrics;
 use super::suspects::{Partition, Suspects};
 use crate::cluster::remote_write_target::RemoteWriteTarget;
 
-/// The most requests that rejections add to one chunk of time. One bad series among 2,000 takes 22.
+/// The budget of extra requests, for each time range that is sent, for halving rejected requests
+/// until their bad series are isolated. Finding one bad series among 2,000 takes 22.
 const EXTRA_REQUESTS: usize = 1024;
-/// If a target accepts no part of a request, and rejects this many for a new reason, it has stored
-/// the good series, and is now rejecting their repetition.
+/// The number of rejections with a different reason than the first after which a rejected request
+/// is no longer halved, if no part of it was accepted. Such a target has stored the good series at
+/// the first attempt, and is now rejecting them as duplicates.
 const MAX_NEW_REASONS: usize = 32;
-/// The most requests that are added to one that may be a repetition. They do not count towards
-/// `EXTRA_REQUESTS`, since a target that has the samples rejects every part.
+/// The budget of extra requests for halving a rejected request that the target may have received
+/// before. It is separate from `EXTRA_REQUESTS`, since a target that already has the samples
+/// rejects every part.
 const REPETITION_REQUESTS: usize = 32;
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) struct Sender {
     pub(super) target: RemoteWriteTarget,
     pub(super) metrics: Arc<TargetMetrics>,
-    /// What is left of `EXTRA_REQUESTS`.
+    /// The number of extra requests that may still be spent on halving rejected requests in the
+    /// current time range. It starts at `EXTRA_REQUESTS`.
     budget: Mutex<usize>,
     suspects: Mutex<Suspects>,
     logged: Mutex<Option<Instant>>,
@@ -46,18 +50,21 @@ pub(super) enum Known {
     Nothing,
     /// The target may have all samples, since an identical request was sent before.
     All,
-    /// An earlier evaluator has sent some of the series. The request is halved without a budget,
-    /// until the new series have got through without the known ones.
+    /// The target may have some of the series from an earlier attempt, such as that of an earlier
+    /// evaluator. If the request is rejected, it is halved without a budget, until the new series
+    /// have got through without the known ones.
     Part,
 }
 
-/// How a rejected request is halved.
+/// The order in which the halves of a rejected remote write request are retried, to isolate the
+/// series that the target rejects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Search {
     /// The largest parts are sent first, so that the budget saves as many samples as it can.
     BreadthFirst,
-    /// The smallest parts are sent first, so that each chunk finds some bad series, however many
-    /// there are. Half of the budget is left for series that have only now become bad.
+    /// The smallest parts are sent first, so that some bad series are isolated in each time range,
+    /// however many there are. Half of the budget of requests is left for series that have only now
+    /// become bad.
     DepthFirst,
     /// The request is not halved.
     None,
@@ -201,14 +208,15 @@ impl Search {
         if self == Search::DepthFirst { waiting.pop_back() } else { waiting.pop_front() }
     }
 
-    /// The part of `EXTRA_REQUESTS` that this search leaves to others.
+    /// The number of requests of the budget `EXTRA_REQUESTS` that this way of halving must leave
+    /// unspent for other rejected requests.
     fn reserve(self) -> usize {
         if self == Search::DepthFirst { EXTRA_REQUESTS / 2 } else { 0 }
     }
 }
 
-/// Takes the requests for two halves from a budget. Returns false if less than `reserve` would
-/// remain.
+/// Takes two requests from `budget`, one for each half of a rejected request. Returns false, and
+/// takes nothing, if fewer than `reserve` would remain.
 fn spend(budget: &mut usize, reserve: usize) -> bool {
     let has_capacity = *budget >= reserve + 2;
     if has_capacity {

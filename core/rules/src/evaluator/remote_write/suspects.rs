@@ -14,7 +14,8 @@ pub(super) const PROBES: usize = 64;
 pub(super) struct Suspects {
     tenant: Tenant,
     states: BTreeMap<SeriesId, State>,
-    /// The probes of the next chunk begin after this series.
+    /// The last rejected series that was chosen to be retried alone. The next choice continues
+    /// after it, so that all are retried in rotation.
     last_probed: Option<SeriesId>,
 }
 
@@ -28,7 +29,8 @@ enum State {
     Probe,
 }
 
-/// The series of a request, by what is known about them.
+/// The series of a remote write request, divided by whether and how the target has rejected them
+/// before.
 #[derive(Default)]
 pub(super) struct Partition {
     pub(super) good: Vec<SeriesPoints>,
@@ -42,7 +44,8 @@ impl Suspects {
         Suspects { tenant, states: BTreeMap::new(), last_probed: None }
     }
 
-    /// Chooses the next bad series in turn as probes.
+    /// Chooses the next rejected series, in rotation, that are sent alone to see whether the target
+    /// accepts them again.
     pub(super) fn choose_probes(&mut self) {
         let after = self.last_probed.take();
         let next = self
@@ -57,8 +60,8 @@ impl Suspects {
         }
     }
 
-    /// Divides the series of a request by what is known about them. `None` if none of them is a
-    /// suspect.
+    /// Divides the series of a request by whether and how the target has rejected them before.
+    /// `None` if it has rejected none of them.
     pub(super) fn partition(&mut self, request: &[SeriesPoints]) -> Option<Partition> {
         let is_suspect = |series| self.states.contains_key(&self.id_of(series));
         if self.states.is_empty() || !request.iter().any(is_suspect) {

@@ -28,9 +28,9 @@ use crate::evaluator::role::Deposed;
 const SEND_EVERY: Duration = Duration::from_secs(10);
 /// The longest range of time that is read at once.
 const MAX_CHUNK: Millis = Millis::from_mins(10);
-/// The length at which a chunk that is too large is no longer halved.
+/// The length at which a time range with too many samples for one read is no longer halved.
 const MIN_CHUNK: Millis = Millis::SECOND;
-/// The number of samples below which a chunk is followed by a longer one.
+/// If a time range that was sent had fewer samples than this, the next one is twice as long.
 const SMALL_CHUNK_SAMPLES: usize = 250_000;
 const REQUEST_SAMPLES: usize = 2000;
 /// The number of requests in a round, which are sent at the same time.
@@ -41,8 +41,8 @@ pub(crate) struct TargetTask {
     sender: Sender,
     key: Key,
     position: TargetPosition,
-    /// The values of `sent_until` that are not settled yet, each with the time at which it was
-    /// reached.
+    /// The ends of the time ranges that were sent once and wait to be sent a second time
+    /// (`resend`), each with the time at which it was sent.
     unsettled: VecDeque<(Instant, Timestamp)>,
     chunk_length: Millis,
 }
@@ -89,7 +89,8 @@ impl TargetTask {
         }
     }
 
-    /// Goes on with the present if the cluster time was ahead, instead of waiting for that time.
+    /// Resets the target's position to the present if it lies in the future, because the cluster's
+    /// clock was ahead. Otherwise sending would wait until that time.
     fn return_from_the_future(&mut self) {
         let now = self.context.now();
         let TargetPosition { sent_until, settled_until, .. } = self.position;
@@ -308,8 +309,9 @@ impl TargetTask {
     }
 }
 
-/// Deletes the positions of targets that the configuration has lacked for a day. Until then,
-/// another core may still have them.
+/// Deletes the saved position of each remote write target that is not in this core's configuration,
+/// once that position is a day old. Until then, the configuration of another core may still have
+/// the target.
 pub(crate) async fn forget_removed_targets(context: Arc<Context>) -> Result<(), Deposed> {
     loop {
         let states = context.rules.cluster.rule_states();
