@@ -66,8 +66,10 @@ impl JoinedCore {
         Ok(JoinedCore { linked, node, links, settings, levels })
     }
 
-    /// Applies the configured settings, if the core has no link. Any other cluster keeps its own.
-    /// A core whose disk is full starts with its earlier settings, and changes them in `stage`.
+    /// Makes the settings in the configuration file the cluster's settings, if this is a standalone
+    /// core without a link. A cluster that other nodes can join keeps its stored settings. A core
+    /// whose disk is full starts with its earlier settings, and changes them later in a task of
+    /// `stage`.
     pub(crate) async fn apply_settings(
         &self,
         control: &Arc<Control>,

@@ -382,7 +382,8 @@ async fn renew_certificates(
     }
 }
 
-/// Passes on the built-in edge's sample of requests, as other edges do with their reports.
+/// Passes the request fingerprints that the built-in edge has sampled to the search for duplicate
+/// requests, every ten seconds. Other edges send theirs with their reports.
 async fn report_requests(control: Arc<Control>, edge: EdgeHandle, name: String) {
     loop {
         tokio::time::sleep(Duration::from_secs(10)).await;

@@ -31,8 +31,8 @@ use crate::state::Api;
 
 const READ: Permission = Permission::Data(Scope::Read);
 const DELETE: Permission = Permission::Data(Scope::Delete);
-/// The paths that the local copy of an edge refuses, because there they would seem to concern its
-/// cluster.
+/// The paths that are refused when the API serves an edge's local copy of its data. There they
+/// would seem to concern the edge's whole cluster.
 const ONLY_ON_CORES: [&str; 4] = [
     "/api/v1/admin/tsdb/delete_series",
     "/api/v1/audit",

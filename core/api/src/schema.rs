@@ -15,10 +15,10 @@ use crate::prometheus::status;
 use crate::request::error::ErrorBody;
 
 pub struct ResponseSchemas {
-    /// The successful responses of the routes that only Tributary has, by path.
+    /// The JSON schema of the successful response of each route that only Tributary has, by path.
     pub successes: BTreeMap<&'static str, Schema>,
     pub error: Schema,
-    /// The schemas to which the others refer, as OpenAPI's `components.schemas`.
+    /// The shared schemas to which the response schemas refer, as OpenAPI's `components.schemas`.
     pub components: Map<String, Value>,
 }
 

@@ -15,9 +15,9 @@ use tokio::task::JoinSet;
 pub struct Workers(Option<Handle>);
 
 impl Workers {
-    /// Starts threads that last as long as the process: a connection to another core that their
-    /// work has opened is needed after it. With a `nice` value above 0, they get less of a busy
-    /// processor than other threads, on Linux.
+    /// Starts a pool of worker threads. They last as long as the process, since a connection to
+    /// another core that is opened on them is still needed after the work has ended. With a `nice`
+    /// value above 0, they get less of a busy processor than other threads, on Linux.
     pub fn start(name: &str, threads: usize, nice: i32) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .thread_name(name)

@@ -87,7 +87,7 @@ impl Backups {
         })
     }
 
-    /// Runs all tasks until the future is dropped.
+    /// Runs the uploads to the backup and the rebuilds of shards, until the future is dropped.
     pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             tokio::join!(Box::pin(self.upload()), Box::pin(self.rebuild()));

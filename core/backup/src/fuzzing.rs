@@ -14,8 +14,8 @@ use crate::objects::restore_record::RestoreRecord;
 const EVERY: Duration = Duration::from_secs(10);
 const MANIFEST: &str = "manifests/00000/0-1700000000000-2-1699999400000";
 
-/// Reads bytes as a name, as metadata, as the record of a restore, and as a log object whose
-/// checksum is right.
+/// The fuzz target: parses arbitrary bytes as an object's name, as cluster metadata, as the record
+/// of a restore, and as a log object whose checksum is right.
 pub fn check(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let _ = (LogName::parse(&text), ManifestName::parse(&text), RestoreName::parse(&text));

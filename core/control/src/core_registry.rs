@@ -111,8 +111,8 @@ impl CoreRegistry {
         }
     }
 
-    /// Checks that no core hears this one, and that each of its Raft groups has a quorum without
-    /// it.
+    /// Checks that the core `id` can be removed: it responds to no other core, and each of its Raft
+    /// groups has a quorum without it.
     async fn check_removable(&self, id: u64) -> Result<(), Rejection> {
         let status = self.status.get().await;
         let metadata = self.cluster.metadata();

@@ -20,9 +20,11 @@ use tributary_proto::link::{ElectReplicas, ElectedReplica, ElectedReplicas, HaRe
 use tributary_raft::{ChangeError, Cluster};
 use tributary_time::Timestamp;
 
-/// A pair that has not written for this long is forgotten when its tenant has a new pair.
+/// An HA pair of Prometheus servers that has not written for this long is forgotten when its tenant
+/// gets a new pair.
 const FORGET_AFTER: Duration = Duration::from_secs(3600);
-/// How long a request waits for an election or a renewal.
+/// How long a request waits for the cores to store the election of an HA pair's replica, or its
+/// renewal.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The elections of the HA pairs of all tenants.
@@ -68,7 +70,8 @@ impl HaPairs {
         Ok(ElectedReplicas { elected: elected.collect() })
     }
 
-    /// Checks the limits that an edge has checked already, since an edge can be stolen.
+    /// Checks the limits and the tenant of a request to elect the replicas of HA pairs. The edge
+    /// has checked the limits already, but it may be compromised.
     fn check(&self, request: &ElectReplicas) -> Result<Tenant, ElectionError> {
         Limit::WRITE_HA_REPLICAS.check(request.candidates.len())?;
         for HaReplica { pair, replica } in &request.candidates {
@@ -79,7 +82,8 @@ impl HaPairs {
         tenant.ok_or(ElectionError::UnknownTenant)
     }
 
-    /// Returns the documents that the candidates change. A pair beyond the limit gets none.
+    /// Returns the changes that the writing replicas in `candidates` cause to the stored elections
+    /// of a tenant's HA pairs. A new pair beyond the tenant's limit gets no election.
     fn changes(
         &self,
         tenant: &Tenant,

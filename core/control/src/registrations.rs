@@ -31,7 +31,8 @@ use crate::tokens::{check_location_and_hosts, read_scope, with_scope};
 /// The longest name that a node may ask for. It leaves space for the suffix that makes the name
 /// unique.
 const MAX_WANTED_NAME_BYTES: usize = 54;
-/// The least time between two Raft entries that callers without a known token or key can cause.
+/// The minimum interval between two catch-ups with the cluster metadata. Each costs a Raft entry,
+/// and callers without a known token or key can cause them.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 /// The lifetime of the token for a node that its platform has vouched for.
 const VOUCHED_TOKEN: Millis = Millis::MINUTE;

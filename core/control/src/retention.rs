@@ -90,7 +90,8 @@ impl RetentionTask {
         }
     }
 
-    /// Waits until the deletion clock has reached a time, and returns what it shows.
+    /// Waits until the deletion clock, by which data expires, has reached `least`. Returns its
+    /// time.
     async fn await_deletion_time(&self, least: Timestamp) -> DeletionTime {
         loop {
             match self.cluster.deletion_time() {
@@ -128,7 +129,8 @@ impl RetentionTask {
         }
     }
 
-    /// Sends the cutoffs of all tenants. Returns whether all shards responded.
+    /// Tells this core's shards the times before which each tenant's data has expired, and removes
+    /// expired series and producers. Returns whether all shards responded.
     async fn run_round(&self, policies: &Policies, now: DeletionTime) -> bool {
         let views = self.cluster.store().views();
         let tenants: BTreeSet<_> = views.iter().flat_map(View::tenants).collect();

@@ -92,7 +92,9 @@ impl ShardRepairs {
         Ok(cores)
     }
 
-    /// The core with the most advanced healthy replica, or else one that should have a replica.
+    /// Chooses the core that rebuilds a shard: the one with the most advanced healthy replica, or
+    /// else a running one that should have a replica. Without `force`, it rejects a shard that
+    /// works, or that has nothing to be rebuilt from.
     fn choose_core(
         &self,
         shard: ShardId,

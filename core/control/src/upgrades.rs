@@ -13,7 +13,7 @@ const MAX_RELEASE_BYTES: usize = 64;
 /// A longer reason for a failure is truncated to this many characters.
 const MAX_REASON_CHARS: usize = 300;
 
-/// Why a node has to ask again later.
+/// Why a node has to wait during a rolling upgrade, before it can take or release the upgrade lock.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpgradeWait {
     #[error(transparent)]

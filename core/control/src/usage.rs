@@ -16,7 +16,8 @@ use tributary_store::TenantSizes;
 use crate::status::EdgeReports;
 
 const USAGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The age that the sizes in the metrics may have. Measuring them visits each tenant in each shard.
+/// How long the measured sizes of the tenants' data are cached for the metrics. Measuring them
+/// visits each tenant in each shard.
 const MAX_SIZES_AGE: Duration = Duration::from_secs(55);
 
 pub struct UsageService {
@@ -27,7 +28,8 @@ pub struct UsageService {
 }
 
 impl UsageService {
-    /// Returns the use of each tenant on each node that has any.
+    /// Returns the resource usage of all tenants by tenant name, with one entry for each node on
+    /// which the tenant uses anything.
     pub async fn get(&self) -> BTreeMap<String, Vec<TenantUse>> {
         let mut nodes = BTreeMap::new();
         let others = ask_others(&self.cluster, &Usage {}).await;

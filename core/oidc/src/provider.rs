@@ -32,8 +32,8 @@ use crate::token::{Claims, SigningKeys, parse_header};
 /// How long the provider's discovery document and keys are cached. So a key that the provider has
 /// removed is accepted for at most this long, while the provider responds.
 const DISCOVER_EVERY: Duration = Duration::from_secs(300);
-/// The minimum interval between two discoveries, which limits those that tokens with unknown keys
-/// can cause.
+/// The minimum interval between two fetches of the provider's discovery document and keys. A token
+/// with an unknown key causes a fetch, so this keeps such tokens from flooding the provider.
 const MIN_DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 

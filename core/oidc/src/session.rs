@@ -79,7 +79,8 @@ impl User {
     }
 
     /// Returns the user as a principal with the roles of their groups. Its name includes the
-    /// subject, since at many providers users can change the rest.
+    /// subject, the provider's permanent id of the user, since at many providers users can change
+    /// their name and email address.
     pub(crate) fn principal(&self, options: &Options, expires: Timestamp) -> Principal {
         let roles = self.groups.iter().filter_map(|group| options.groups.get(group)).flatten();
         let subject = self.subject.escape_debug().to_string();

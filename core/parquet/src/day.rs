@@ -15,7 +15,7 @@ pub(crate) struct Day<'a> {
     view: View,
     tenant: &'a Tenant,
     range: TimeRange,
-    /// The groups that the table has, in the order of their labels, which compresses well.
+    /// The day's groups that are exported, in the order of their labels, which compresses well.
     pub(crate) groups: Vec<(GroupId, Group)>,
 }
 

@@ -10,13 +10,14 @@ use tributary_time::Timestamp;
 
 use crate::day::DayCounts;
 
-/// The record of the state from which one shard has written a tenant's files. Readers of the export
-/// do not need it. Without it, the files of all retained days are written again.
+/// The record of which data one shard has already exported to a tenant's files, so that only
+/// changed days are rewritten. Readers of the export do not need it. Without it, the files of all
+/// retained days are written again.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     /// The revision of each month whose files were all up to date, by the month's start.
     pub(crate) months: BTreeMap<Timestamp, (u64, u64)>,
-    /// The counts from which each day's file was written, by the day's start.
+    /// The span counts that each day had when its file was written, by the day's start.
     pub(crate) days: BTreeMap<Timestamp, DayCounts>,
 }
 

@@ -7,7 +7,7 @@ use object_store::ObjectStore;
 
 #[derive(Clone)]
 pub struct Options {
-    /// The store whose root is the root of the table.
+    /// The object store to which the Parquet files are written. Its root is the root of the export.
     pub bucket: Arc<dyn ObjectStore>,
     /// Whether readers can see an unfinished upload beside its destination, as they can in a
     /// folder. Files are then uploaded to `_staging`, which readers ignore, and renamed.

@@ -29,10 +29,12 @@ pub(crate) struct Bucket {
 /// The values that all rows of a group share. Labels have their default names, so that the
 /// configuration cannot change the schema.
 pub(crate) struct GroupColumns {
-    /// The service, the span's name, its kind and its status. The last three are empty for a sum.
+    /// The service, the span's name, its kind and its status. The last three are empty for a group
+    /// that sums up an amount, such as tokens.
     pub(crate) fixed_labels: [ByteArray; 4],
     pub(crate) other_labels: Vec<(ByteArray, ByteArray)>,
-    /// The name of the sum, or empty for span metrics.
+    /// The name of the amount that the group sums up, such as `input_tokens`, or empty for span
+    /// metrics.
     pub(crate) sum_name: ByteArray,
     pub(crate) is_sum: bool,
     pub(crate) is_error: bool,

@@ -45,7 +45,8 @@ impl<'a> Upload<'a> {
         Ok(())
     }
 
-    /// Replaces the file at the destination, and returns its size.
+    /// Completes the upload, which replaces any file at the destination, and returns the size of
+    /// the new file.
     pub(crate) async fn finish(&mut self) -> Result<u64> {
         let last = std::mem::take(&mut self.unsent).into();
         if let Some(multipart) = &mut self.multipart {

@@ -344,7 +344,8 @@ impl<'a> Work<'a> {
         Ok((vec![Instruction::Function { series, ranges, function: scan.function }], notes))
     }
 
-    /// Waits for the slot in which this large query computes its next portion.
+    /// Waits for one of the slots for large queries, before this query computes its next portion of
+    /// work. If it already has a slot, it first lets waiting queries take it.
     async fn wait_as_large(&self) {
         let mut slot = self.slot.lock().await;
         *slot = Some(match slot.take() {

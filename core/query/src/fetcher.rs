@@ -54,8 +54,9 @@ impl Fetcher<'_> {
 
     /// Returns the instructions that compute a quantile or fraction from the result of a scan.
     ///
-    /// An output has the statistic of its fine buckets at the steps at which no other series adds
-    /// to it. At the other steps, it has that of the classic buckets of all its series.
+    /// A result series is computed from its fine buckets at the steps at which only span metrics
+    /// contribute to it. At the steps at which other series contribute too, it is computed from the
+    /// classic buckets of all of them.
     async fn statistic(
         &mut self,
         mut request: ScanRequest,
@@ -85,7 +86,8 @@ impl Fetcher<'_> {
         Ok(program)
     }
 
-    /// Adds up the histograms of each output, and computes their statistic.
+    /// Adds up the fine histograms that belong to the same result series, and computes the quantile
+    /// or fraction of each sum.
     async fn merged(
         &self,
         histograms: Vec<HistogramSeries>,

@@ -67,13 +67,16 @@ impl Holds {
         self.with_deltas.lock().insert(scan.number);
     }
 
-    /// The time at which the ranges of a scan end while its evaluation times are moved back.
+    /// Returns the latest time at which the ranges of a scan may end: the earliest completeness
+    /// time of its selectors, minus its offset if that is positive. Returns `None` if no such time
+    /// is known.
     pub(crate) fn held_at(&self, scan: &Scan) -> Option<Timestamp> {
         self.earliest(scan, |_| true)
     }
 
-    /// The time at which the ranges of an evaluated subquery end while they are moved back. `None` if
-    /// it has read only stored samples.
+    /// Returns the latest time at which the ranges over an evaluated subquery may end, going by the
+    /// completeness times of only those selectors that have found deltas. Returns `None` if it has
+    /// read only stored samples.
     pub(crate) fn deltas_held_at(&self, scan: &Scan) -> Option<Timestamp> {
         let with_deltas = self.with_deltas.lock();
         self.earliest(scan, |leaf| with_deltas.contains(&leaf.number))

@@ -58,8 +58,9 @@ impl NativeColumn {
         self.0.chunk_by(is_same).filter_map(|same| same[0].as_deref()).map(points_of).sum()
     }
 
-    /// The points that shared histograms add to [`points`](Self::points) if each repetition counts,
-    /// as it does when they are written out or computed with.
+    /// The size, counted in points, of the repetitions of shared histograms, which
+    /// [`points`](Self::points) omits. They take no memory, but count when the column is written
+    /// out or computed with.
     pub(crate) fn repeated_points(&self) -> usize {
         self.iter().map(|(_, histogram)| points_of(histogram)).sum::<usize>() - self.points()
     }

@@ -7,7 +7,7 @@ use crate::parse::parse_selector;
 
 /// The most floats that one word, such as `0+10x5`, may expand to.
 const MAX_FLOATS: usize = 10_000_000;
-/// The most histograms that one word may expand to.
+/// The most histograms that one word, such as `{{count:1}}x5`, may expand to.
 const MAX_HISTOGRAMS: usize = 100_000;
 
 /// Parses the labels of a series from the form `name{label="value"}`.

@@ -35,8 +35,9 @@ pub struct Options {
     pub timeout: Duration,
     /// The number of selections that a query fetches at the same time.
     pub parallel_selections: usize,
-    /// One slot for each large query that is evaluated at the same time. A query passes it on after
-    /// each portion of its work. If there are several processors, one is left for small queries.
+    /// The slots that limit how many large queries are evaluated at the same time. A query passes
+    /// its slot on after each portion of its work. If there are several processors, one of them is
+    /// left for small queries.
     pub large_queries: Budget<Tenant>,
     /// A callback for the moment at which a query turns out to be large, before it waits for its
     /// slot.

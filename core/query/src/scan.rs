@@ -21,7 +21,7 @@ pub struct ScanRequest {
     pub tenant: Tenant,
     pub matchers: Vec<Matcher>,
     pub(crate) steps: Steps,
-    /// How far the evaluation times are moved back.
+    /// The selector's `offset` modifier: how far the evaluation times are moved back.
     pub(crate) offset: Millis,
     /// The length of the selector's range, or the lookback of an instant selector.
     pub(crate) range: Millis,
@@ -35,16 +35,19 @@ pub struct ScanRequest {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct ScanOptions {
-    /// Whether the source may compute the function of stored samples.
+    /// Whether the source may apply the request's function to stored samples (pushdown), instead of
+    /// returning the samples.
     pub(crate) computes_samples: bool,
-    /// Whether the source computes the function of deltas, which is then `rate`, `increase` or
-    /// none.
+    /// Whether the source applies the request's function to deltas (pushdown). The function is then
+    /// `rate`, `increase`, or none for an instant selector.
     pub(crate) computes_deltas: bool,
     pub(crate) output: Output,
-    /// Whether the rate of deltas is 0 for a week after their last span, and not only for an hour.
+    /// Whether the rate of a series of deltas stays 0 for a week after its last span. Otherwise the
+    /// series ends after an hour.
     pub(crate) keeps_silent_series: bool,
-    /// The times, with their offset, of other values of the same counters. The query takes the
-    /// difference, so the source warns if series begin or end in between.
+    /// The other times, with their offset applied, at which the query reads these counters in order
+    /// to subtract the values, as in `x - x offset 1h`. The source warns if series begin or end in
+    /// between.
     pub(crate) compared_with: Option<Steps>,
     /// Whether evaluation times are moved back to complete data: see [`Series::complete_to`].
     pub(crate) only_complete: bool,
@@ -58,7 +61,8 @@ pub(crate) struct ScanOptions {
 pub(crate) enum Output {
     #[default]
     Values,
-    /// The values of at least those outputs that `topk` or `bottomk` keeps at some step.
+    /// The values of the result's series. The source may omit those that `topk` or `bottomk` keeps
+    /// at no step.
     TopK(TopK),
     /// The fine histograms, if the request selects the latency of spans. Otherwise the values.
     Histograms,
@@ -67,7 +71,8 @@ pub(crate) enum Output {
     Statistic(Statistic),
 }
 
-/// The series that `topk` or `bottomk` keeps at each evaluation time.
+/// The parameters of a `topk` or `bottomk`: how many series it keeps at each evaluation time, and
+/// whether the highest or the lowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TopK {
     pub(crate) count: usize,
@@ -83,7 +88,8 @@ pub enum Stage {
     /// The function and the aggregation have been applied, but the rows may have more labels than
     /// the aggregation keeps.
     Partial,
-    /// The rows are the result, unless there are other parts.
+    /// The whole request has been applied. The rows are the scan's result, unless they have to be
+    /// merged with other partial results.
     #[default]
     Final,
 }
@@ -95,9 +101,11 @@ pub struct ScanResult {
     /// parts.
     pub samples: SeriesSet,
     pub(crate) rows: Vec<AggregatedSeries>,
-    /// The parts of [`Output::Histograms`], which may have more labels than the aggregation keeps.
+    /// The fine histograms that were returned for [`Output::Histograms`]. They may have more labels
+    /// than the aggregation keeps.
     pub(crate) histograms: Vec<HistogramSeries>,
-    /// The parts of [`Output::Statistic`], no two of which have a row with the same labels.
+    /// The quantiles or fractions that were returned for [`Output::Statistic`], in parts. No two
+    /// parts have a row with the same labels.
     pub(crate) statistics: Vec<AggregatedSeries>,
     /// The times up to which the deltas among `samples` are rolled up to minutes and hours.
     pub(crate) cutoffs: RetentionCutoffs,
@@ -126,9 +134,9 @@ impl ScanRequest {
         ScanRequest { aggregation: None, options, ..partial }
     }
 
-    /// Returns the variant of this request for one of several sources whose series may belong to
-    /// the same outputs. It leaves out the steps that cannot be merged: averages, top-k and
-    /// statistics.
+    /// Returns the request to send to one of several sources whose results are aggregated together
+    /// afterwards. It omits the operations whose results cannot be merged: averages, top-k,
+    /// quantiles and fractions.
     pub(crate) fn partial(&self) -> Self {
         let mut partial = self.clone();
         partial.aggregation.take_if(|aggregation| aggregation.op == AggregateOp::Avg);

@@ -43,7 +43,7 @@ pub struct AggregateRequest {
     pub tenant: Tenant,
     pub matchers: Vec<Matcher>,
     pub steps: Steps,
-    /// How far the evaluation times are moved back.
+    /// The selector's `offset` modifier: how far the evaluation times are moved back.
     pub offset: Millis,
     pub function: SampleFunction,
     /// The aggregation over the series. With `None`, the result has a row for each series.
@@ -88,7 +88,8 @@ impl SampleFunction {
     }
 }
 
-/// Combines the series that have the same values of some labels.
+/// A PromQL aggregation, such as `sum by (job)`. It combines the series that have the same values
+/// of the grouping labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Aggregation {
     pub op: AggregateOp,
@@ -131,8 +132,8 @@ pub struct AggregatedSeries {
     pub labels: Vec<Labels>,
     /// The `le` of all buckets if the result consists of classic histograms, and otherwise `None`.
     pub bounds: Option<Vec<String>>,
-    /// For each series or bucket one value for each evaluation time. The buckets of a histogram
-    /// follow each other.
+    /// The values, row by row: each series or histogram bucket has one for each evaluation time.
+    /// The buckets of a histogram are in consecutive rows.
     pub values: Vec<f64>,
     pub natives: NativeColumn,
     /// For each series or histogram whether it has a value at each evaluation time.
@@ -250,7 +251,8 @@ impl Series {
         self.times.len() + self.natives.points()
     }
 
-    /// The size of the samples in floats if each repetition of a histogram is written out.
+    /// The size of the samples, counted in floats, where a histogram that several samples share
+    /// counts once for each of them.
     pub fn written_size(&self) -> usize {
         self.size() + self.natives.repeated_points()
     }
@@ -280,7 +282,7 @@ impl SeriesSet {
 #[derive(Clone, Debug, PartialEq)]
 pub struct SeriesExemplars {
     pub labels: Labels,
-    /// Exemplars, ascending by time.
+    /// The exemplars of a span metric, ascending by time.
     pub exemplars: Vec<Exemplar>,
     /// The unit of the exemplars' values, in nanoseconds.
     pub unit_ns: u64,
@@ -361,9 +363,12 @@ pub trait SpanSource: Send + Sync {
         by_step: bool,
     ) -> Result<FineHistograms, SourceError>;
 
-    /// Returns the exemplars of both ends of calls, for a time range of up to two hours. There is a
-    /// series with the label of the service for the inbound calls of each service, even without
-    /// exemplars. The series of calls to addresses also have `peer`, which is the only label that
-    /// the matchers may name. An info says why some exemplars are missing.
+    /// Returns the exemplars of the calling and the called side of calls, for a time range of up to
+    /// two hours.
+    ///
+    /// The inbound calls of each service are a series with the service label, which is returned
+    /// even if it has no exemplars. The series of outbound calls to addresses also have `peer`,
+    /// which is the only label that the matchers may name. If some exemplars are missing, an info
+    /// says why.
     async fn call_exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError>;
 }

@@ -17,10 +17,10 @@ use super::error::CopyError;
 const SHARD: ShardId = ShardId(0);
 /// The most messages that are proposed at once: a flush for the usual number of shards.
 const MAX_MESSAGES: usize = 64;
-/// The minimum interval between two requests to the edge to send its labels again. The cores get
-/// those labels too, at a cost.
+/// The minimum interval between two times that the local copy asks its edge to send the labels of
+/// its series again. It is long because the cores get those labels too, at a cost.
 const LABELS_EVERY: Duration = Duration::from_secs(300);
-/// How far the first watermark of a new copy is behind the clock.
+/// How far the first watermark of a new local copy is behind the clock.
 const FIRST_LAG: Millis = Millis::from_secs(15);
 
 /// Moves the edge's messages from the copy's queue to its shard. Returns when a shutdown is
@@ -67,7 +67,8 @@ pub(super) async fn feed(
     }
 }
 
-/// Registers a producer with the watermark of the earlier ones, and closes those.
+/// Registers `producer` in the local copy's shard, and closes the producers of the copy's earlier
+/// starts. The new producer takes over their lowest watermark.
 async fn replace_producers(
     cluster: &Cluster,
     producer: ProducerId,

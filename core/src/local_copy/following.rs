@@ -26,11 +26,12 @@ use super::state::{SavedState, load_rules, save_rules};
 use crate::running::CoreHandle;
 
 const ASK_EVERY: Duration = Duration::from_secs(5);
-/// How long a response of a core keeps the copy from taking over the alerts. It outlasts a failover
-/// to another core, which takes up to ten seconds.
+/// How long after a core's last response the local copy leaves the sending of alerts to the cores.
+/// It is longer than a failover to another core, which takes up to ten seconds.
 const LEASE: Duration = Duration::from_secs(20);
-/// The age of the oldest unacknowledged batch, in seconds, from which the edge has a backlog. The
-/// cores then do not see its current data, so their responses do not renew the lease.
+/// The edge has a backlog once its oldest unacknowledged batch is this many seconds old. The cores
+/// then do not see its current data, so their responses no longer keep the local copy from taking
+/// over the alerts.
 const BACKLOG_SECONDS: u64 = 10;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
@@ -44,7 +45,8 @@ pub(super) struct Follower<'a> {
 #[derive(Clone, Copy)]
 struct Lease {
     until: Instant,
-    /// Whether a core has said that it has healed all outages of the edge.
+    /// Whether a core has reported that the rules were evaluated again for all outages of this
+    /// edge.
     is_healed: bool,
 }
 

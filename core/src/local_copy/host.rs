@@ -7,10 +7,11 @@ use crate::options::Options;
 
 #[async_trait]
 pub trait CopyHost: Send + Sync {
-    /// Opens the folder of the copy, or creates it. The core needs no identity and no link.
+    /// Opens or creates the folder of the local copy, and returns the environment and the options
+    /// of its embedded core. That core needs no identity and no link.
     async fn open(&self) -> Result<(Environment, Options), String>;
 
-    /// Deletes the folder, whose core has stopped.
+    /// Deletes the folder of the local copy. Its embedded core must have stopped.
     async fn delete(&self) -> std::io::Result<()>;
 
     async fn space(&self) -> CopySpace;

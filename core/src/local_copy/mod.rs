@@ -37,9 +37,10 @@ pub use self::host::{CopyHost, CopySpace};
 use self::state::SavedState;
 use crate::running::{Core, CoreHandle};
 
-/// The backoff before a copy starts again. It doubles with each failure in a row.
+/// The backoff before a failed local copy starts again. It doubles with each failure in a row.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
-/// How long a copy must have run for its next failure not to count as a repeated one.
+/// How long a local copy must have run before its next failure counts as a first failure, and not
+/// as a repeated one.
 const STABLE_AFTER: Duration = Duration::from_secs(600);
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// How long the edge may be short of memory before the copy is stopped. A shorter shortage comes
@@ -55,7 +56,8 @@ pub struct LocalCopy {
     pub cores: Arc<RemoteShards>,
     /// The tenants of the cluster, as the edge knows them.
     pub access: Arc<Access>,
-    /// The edge's own folder. It keeps what a deleted copy needs to start again without the cores.
+    /// The edge's own data folder. It holds the state that has to outlive a deleted local copy, so
+    /// that the copy can start again without the cores.
     pub files: Arc<dyn Files>,
     pub clock: Arc<dyn Clock>,
     pub retention_days: u64,

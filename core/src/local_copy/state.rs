@@ -15,7 +15,8 @@ const RULES_FILE: &str = "LOCAL_COPY_RULES";
 
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct SavedState {
-    /// The number of the first delete that the copy has not applied. A new copy has none.
+    /// The number of the cluster's first delete request that the local copy has not applied yet. It
+    /// is `None` for a new copy.
     #[prost(uint64, optional, tag = 1)]
     pub(super) next_delete: Option<u64>,
     #[prost(int64, tag = 2)]

@@ -15,11 +15,14 @@ use crate::request::tenant_api::TenantApi;
 #[derive(Serialize, TS)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct IncidentList {
-    /// Ongoing ones come first, and then the latest. Withdrawn ones are listed too.
+    /// The incidents: ongoing ones first, and then the others from newest to oldest. Withdrawn
+    /// incidents are listed too.
     incidents: Vec<Incident>,
-    /// With an id, the changes of that incident, the largest first.
+    /// The changes of the incident that the parameter `id` selects, the largest first. The list is
+    /// empty without that parameter.
     changes: Vec<ChangeSummary>,
-    /// With an id, the severity of its alert, if one was sent.
+    /// The severity of the alert for the incident that the parameter `id` selects. It is null
+    /// without that parameter, or if no alert was sent.
     severity: Option<String>,
     examination: Examination,
 }

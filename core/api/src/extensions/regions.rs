@@ -62,8 +62,9 @@ pub(crate) async fn own_regions(
     Ok(own)
 }
 
-/// Returns the time up to which all the given regions are complete. Without any, the spans come
-/// through cores, which never lag, so only the watermarks of edges that are caught up count.
+/// Returns the time up to which all the given regions are complete. If there are no regions, the
+/// tenant's spans come through cores, which never lag, so only the watermarks of edges that are
+/// caught up count.
 pub(crate) async fn complete_to(
     api: &TenantApi,
     regions: &BTreeMap<String, Timestamp>,

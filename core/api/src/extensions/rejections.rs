@@ -8,8 +8,8 @@ use crate::request::envelope::success;
 use crate::request::error::ApiError;
 use crate::request::tenant_api::TenantApi;
 
-/// Responds with the number of samples, data points or log records by reason. Unreadable rule files
-/// are warnings.
+/// Responds with the number of the tenant's samples, data points or log records that were recently
+/// rejected, by reason. Rule files that cannot be read are reported as warnings.
 pub(crate) async fn rejections(api: TenantApi) -> Result<Response, ApiError> {
     let mut usage = api.storage().control.usage.get().await;
     let by_node = usage.remove(api.tenant().as_str()).unwrap_or_default();

@@ -44,7 +44,8 @@ struct ErrorBudget<'a> {
     /// Whether `within` was derived from the service's own history, and not configured.
     #[serde(skip_serializing_if = "Option::is_none")]
     is_derived: Option<bool>,
-    /// The range of `bad`, which is an estimate if the threshold lies inside a fine bucket.
+    /// The lower bound of `bad`, which is an estimate if the latency threshold lies inside a
+    /// histogram bucket. `badAtMost` is the upper bound.
     #[serde(skip_serializing_if = "Option::is_none")]
     bad_at_least: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]

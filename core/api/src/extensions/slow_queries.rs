@@ -15,7 +15,7 @@ use crate::request::tenant_api::TenantApi;
 pub(crate) struct SlowQueryList {
     /// The duration from which a query is slow. It is null if slow queries are not recorded.
     threshold_seconds: Option<f64>,
-    /// The last is listed first.
+    /// The recorded slow queries, the most recent first.
     queries: Vec<SlowQuery>,
 }
 

@@ -23,11 +23,12 @@ pub(crate) struct SeriesCounts<'a> {
 
 #[derive(Debug, Default)]
 struct LabelValues {
-    /// Number of series with each value.
+    /// The number of series with each value of the label.
     series: HashMap<String, u64>,
-    /// The largest number of values in one shard, including those that it did not return.
+    /// The largest number of values that the label has in one shard, including those that the shard
+    /// did not return.
     max_in_one_shard: u64,
-    /// Whether a shard has values that it did not return.
+    /// Whether some shard has returned only a part of the label's values.
     is_partial: bool,
 }
 
@@ -45,7 +46,8 @@ impl<'a> SeriesCounts<'a> {
         SeriesCounts { naming, bounds, series: 0, labels: BTreeMap::new() }
     }
 
-    /// Adds the groups of a shard.
+    /// Counts the Prometheus series that the groups of one shard appear as. The counts by label are
+    /// estimates.
     pub(crate) fn add_groups(&mut self, groups: &Cardinality) {
         if groups.count == 0 {
             return;
@@ -92,7 +94,7 @@ impl<'a> SeriesCounts<'a> {
         }
     }
 
-    /// Adds the stored series of a shard.
+    /// Counts the series of ordinary samples in one shard.
     pub(crate) fn add_series(&mut self, series: &Cardinality) {
         self.series += series.count;
         for field in &series.fields {

@@ -35,7 +35,8 @@ pub(crate) async fn federate(api: TenantApi, parameters: Parameters) -> Result<R
     Ok((content_type, text(found)).into_response())
 }
 
-/// Writes all series of a metric together, as the format requires.
+/// Returns the body of a federation response in Prometheus's text format. All series of a metric
+/// are written together, as the format requires.
 fn text(found: BTreeMap<Labels, (Timestamp, f64)>) -> Body {
     let mut by_name: BTreeMap<String, Vec<Sample>> = BTreeMap::new();
     for (labels, (time, value)) in found {

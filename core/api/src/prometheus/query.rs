@@ -93,7 +93,7 @@ fn parse_steps(parameters: &Parameters) -> Result<Steps, ApiError> {
     Ok(Steps { start, end, step })
 }
 
-/// The parameters that both handlers have in common.
+/// The parameters that instant queries and range queries have in common.
 struct QueryRequest {
     query: String,
     params: Params,

@@ -68,8 +68,8 @@ pub(crate) async fn delete_group(
     accepted(api.storage().rules.delete_group(api.tenant(), author(&api)?, &namespace, &name).await)
 }
 
-/// Returns whether an operator or the tenant's team makes a change. An operator and a proxy can
-/// name any tenant, so this also checks that the tenant exists.
+/// Returns who is changing the tenant's rules: an operator or the tenant's team. An operator and a
+/// proxy can name any tenant, so this also checks that the tenant exists.
 fn author(api: &TenantApi) -> Result<Author, ApiError> {
     let found = api.storage().control.tenants.find_in_use(api.tenant().as_str());
     found.map_err(|error| ApiError::new(ApiErrorKind::NotFound, error.to_string()))?;

@@ -4,7 +4,8 @@ use serde::Serialize;
 use tributary_query::report::{Phase, QueryReport};
 use tributary_query::{PlanStep, SampleCounts};
 
-/// The fields of Prometheus, the report from which their times are taken, and the plan.
+/// The `stats` of a query's response: Prometheus's fields, and in addition the query's plan and its
+/// report, from which the timings are taken.
 #[derive(Serialize)]
 pub(super) struct Stats {
     timings: Timings,

@@ -53,7 +53,8 @@ pub(crate) struct ServerSettings<'a> {
     logs_url: &'a str,
     names: MetricNames<'a>,
     functions: Vec<&'a str>,
-    /// If the server is an edge, the sentence which says that it shows only its own data.
+    /// A notice for the web UI that this server is an edge and shows only its own data. It is null
+    /// on other servers.
     edge_view: Option<&'a str>,
 }
 
@@ -153,7 +154,8 @@ pub(crate) async fn web_ui(State(api): State<Api>) -> Result<Response, ApiError>
     success(data, &[], &[])
 }
 
-/// Reports a finished replay, since the API only starts after it.
+/// Reports the progress of the WAL replay, as Prometheus does. It is always finished, since the API
+/// only starts after it.
 pub(crate) async fn wal_replay() -> Result<Response, ApiError> {
     success(WalReplay { min: 0, max: 0, current: 0 }, &[], &[])
 }

@@ -26,8 +26,8 @@ pub(crate) struct Admission {
     /// rejected at once, since it would probably time out while it waits.
     queue: Budget<Tenant>,
     running: Budget<Tenant>,
-    /// Counts the requests of each tenant for its limit `concurrent_queries`, which includes large
-    /// ones.
+    /// Counts the running requests of each tenant, including large queries, for the tenant's limit
+    /// `concurrent_queries`.
     per_tenant: Budget<Tenant>,
     memory_bytes: usize,
     access: Arc<Access>,
@@ -40,7 +40,7 @@ pub(crate) struct QueueSlot {
     _held: Permit<Tenant>,
 }
 
-/// A handler's view of its admission: the running slot.
+/// The handle to a request's running slot, with which its handler can release the slot early.
 #[derive(Clone)]
 pub(crate) struct Admitted {
     running: Arc<Mutex<Option<Permit<Tenant>>>>,
@@ -54,8 +54,8 @@ impl Admitted {
     }
 }
 
-/// The slots of a running request, which are released when this is dropped. The work itself holds
-/// it, since the work may outlast its request until it next yields.
+/// The slots of a running request, which are released when this is dropped. The task that does the
+/// work owns it, since that task may outlast its request until it next yields.
 pub(super) struct Running {
     pub(super) admitted: Admitted,
     account: Arc<Account>,

@@ -19,9 +19,10 @@ use crate::request::sending::send_holding;
 use crate::state::Api;
 
 impl Api {
-    /// Runs a request on the workers once it has a running slot. If it could not get memory, it
-    /// runs once more when it may have all of it. The timeout includes all waiting. The memory is
-    /// checked whenever the request yields, so no handler can go without a limit.
+    /// Runs a request on the workers once it has a running slot. If it is denied memory because
+    /// another query has the memory lock, it waits for that lock and runs again. The timeout
+    /// includes all waiting. The memory is checked whenever the request yields, so no handler can
+    /// go without a limit.
     pub(crate) async fn run_admitted<F>(
         &self,
         slot: &QueueSlot,

@@ -20,7 +20,8 @@ use crate::state::Api;
 
 type Pairs = Vec<(String, String)>;
 
-/// The parameters that say what a request without PromQL reads, apart from its times.
+/// The parameters that select the data of a request without PromQL, apart from its times. The log
+/// of slow queries shows them.
 const SELECTING: [&str; 6] = ["match[]", "match", "service", "metric", "offset", "limit"];
 
 #[derive(Debug, Default)]

@@ -10,8 +10,8 @@ use tributary_http::CHUNK_BYTES;
 
 /// The size in bytes up to which a body is written at once, and has a `Content-Length`.
 pub(super) const WHOLE_BYTES: usize = 4 * CHUNK_BYTES;
-/// The size in bytes at which a piece of a streamed body ends. It is a little below that of a
-/// chunk, so that the last item mostly fits into the same chunk.
+/// The size in bytes at which a piece of a streamed body ends. It is a little below the HTTP
+/// server's `CHUNK_BYTES`, so that the piece's last item mostly fits into the same chunk.
 const PIECE_BYTES: usize = CHUNK_BYTES - (4 << 10);
 
 /// The body that consists of `head`, of what `write` appends for each item, and of `tail`.

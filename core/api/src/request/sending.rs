@@ -21,8 +21,9 @@ use super::admission::QueueSlot;
 use super::pieces::WHOLE_BYTES;
 use crate::workers::Workers;
 
-/// How long a response with the memory lock may wait for its client in total. After that it is
-/// aborted as soon as another tenant needs the lock.
+/// How long a response may wait for its client in total while its query holds the memory lock,
+/// which lets one query at a time use most of `query.memory`. After that it is aborted as soon as
+/// another tenant needs the lock.
 const SLOW_CLIENT: Duration = Duration::from_secs(10);
 
 /// Streams a large response, and holds its query's queue slot and memory until the last piece is
@@ -72,7 +73,7 @@ fn abort_condition(slot: &QueueSlot) -> impl Fn(Duration) -> bool + Send + use<>
 
 struct Sending {
     pieces: BodyDataStream,
-    /// The rest of the current piece.
+    /// The bytes of the body's current piece that have not been sent yet.
     unsent: Bytes,
     _span: Span,
     _query: WatchedQuery,

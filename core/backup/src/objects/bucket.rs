@@ -161,7 +161,8 @@ impl Bucket {
     }
 }
 
-/// Objects by their kind. Each read checks its object, and fails with [`BackupError::Damaged`].
+/// Reading and writing each kind of object. A read checks its object, and fails with
+/// [`BackupError::Damaged`] if it is not intact.
 impl Bucket {
     pub(crate) async fn put_state(
         &self,
@@ -268,7 +269,7 @@ impl Bucket {
     }
 }
 
-/// Requests.
+/// The basic requests to the object store, for objects of any kind.
 impl Bucket {
     /// Writes an object unless it exists. Returns whether it has written it.
     pub(crate) async fn create(&self, name: impl ToString, content: Bytes) -> Result<bool> {

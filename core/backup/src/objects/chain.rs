@@ -26,7 +26,8 @@ pub(crate) struct Chain {
     pub(crate) time: Timestamp,
     /// The furthest position that the shard is known to have reached.
     expected: (Timeline, u64),
-    /// The time of the last log object whose content is unknown.
+    /// The time of the latest log object that could not be read. It may have had entries of this
+    /// shard, so a chain that ends before it may have a gap.
     last_unreadable: Option<Timestamp>,
 }
 
@@ -64,8 +65,10 @@ impl Chain {
         self.expected = self.expected.max((timeline, entries));
     }
 
-    /// Replaces the expected number of entries by what a running cluster knows that it has
-    /// uploaded. A listing can show an object that was written during it, and miss an earlier one.
+    /// Sets the position that the chain has to reach to the one that the running cluster has
+    /// recorded as uploaded, even if the listing showed later entries. A listing of the bucket can
+    /// show an object that was written during it and miss an earlier one, which would look like a
+    /// gap.
     pub(crate) fn expect_only(&mut self, timeline: Timeline, entries: u64) {
         self.expected = (timeline, entries);
     }

@@ -32,7 +32,8 @@ pub(crate) struct LogIndex {
     pub(crate) ranges: Box<[EntryRange]>,
 }
 
-/// The entries of a section, from `first` up to, but not including, `end`.
+/// A range of a shard's log entries, from `first` up to, but not including, `end`. The index of a
+/// log object has one for each section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EntryRange {
     pub(crate) shard: ShardId,

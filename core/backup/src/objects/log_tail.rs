@@ -12,7 +12,7 @@ use super::log_object::LogSection;
 /// since several cores may have uploaded the same entries.
 pub(crate) struct LogTail {
     timeline: Timeline,
-    /// The entries that are still to come.
+    /// The indexes of the log entries that have not been returned yet.
     wanted: Range<u64>,
     /// The sections that have arrived before their predecessors, by their first index.
     early: BTreeMap<u64, LogSection>,
@@ -32,7 +32,8 @@ impl LogTail {
         self.wanted.is_empty()
     }
 
-    /// Takes a section in any order, and returns the records that now follow without a gap.
+    /// Adds a section of the shard's log, which may arrive out of order. Returns the records that
+    /// now continue the log without a gap.
     pub(crate) fn offer(&mut self, section: LogSection) -> Vec<Bytes> {
         if self.wants(section.timeline, section.first..section.end())
             && self.early.get(&section.first).is_none_or(|known| known.end() < section.end())

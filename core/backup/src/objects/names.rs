@@ -22,8 +22,8 @@ pub(crate) trait Dated: Ord {
     fn time(&self) -> Timestamp;
 }
 
-/// The newest of the objects that existed at a time. A later timeline wins, since cores of an
-/// earlier one may have gone on.
+/// The newest of the objects in `names` that were written by `until`. A later timeline wins over a
+/// later time, since the cores of an earlier timeline may have gone on uploading.
 pub(crate) fn newest_until<N: Dated>(names: &[N], until: Timestamp) -> Option<&N> {
     names.iter().filter(|name| name.time() <= until).max()
 }

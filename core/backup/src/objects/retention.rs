@@ -25,8 +25,9 @@ impl Retention {
         Retention { point_in_time: ago(options.point_in_time), daily: ago(options.daily) }
     }
 
-    /// Divides the manifests of one shard, or the objects of one state, into those that stay and
-    /// those that have expired. The newest one always stays.
+    /// Divides the objects of one history into those that stay and those that have expired. `names`
+    /// are the manifests of one shard, or the uploads of the cluster metadata or of the rule
+    /// states. The newest one always stays.
     pub(crate) fn divide<N: Dated + Copy>(self, names: &[N]) -> (Vec<N>, Vec<N>) {
         let base = newest_until(names, self.point_in_time);
         let mut by_time = names.to_vec();
@@ -84,7 +85,7 @@ pub(crate) fn daily_moments(manifests: &[ManifestName], shards: u16) -> Vec<Time
     whole.filter_map(|day| day.into_values().max()).collect()
 }
 
-/// The time from which each shard that is in the backup has tables.
+/// The earliest time at which all shards in the backup have tables.
 pub(crate) fn earliest_time(manifests: &[ManifestName]) -> Option<Timestamp> {
     by_shard(manifests).values().filter_map(|names| names.iter().map(|name| name.time).min()).max()
 }

@@ -18,16 +18,17 @@ use super::restore_record::valid_until;
 use super::retention::by_shard;
 use crate::error::{Result, unless_damaged};
 
-/// How long before the wanted time a chain may end without suspicion of a gap: three of the longest
-/// upload intervals.
+/// A backup chain that ends more than this before the time to restore is checked for a gap. It is
+/// three of the longest upload intervals.
 const MAX_SHORTFALL: Millis = Millis::from_mins(3);
-/// The number of consecutive log objects that suffices to find entries of every shard.
+/// The number of log objects after the time to restore that the check for a gap looks at. So many
+/// consecutive ones suffice to find entries of every shard.
 const OBJECTS_OF_ALL_SHARDS: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct Selector {
-    /// The log objects of the last selection. Objects never change, so the next one reads only the
-    /// indexes of new ones.
+    /// The log objects that the last call of `select` has seen. Objects never change, so the next
+    /// call reads only the indexes of new ones.
     log: BTreeMap<LogName, LogObject>,
     /// Manifests and log objects that have turned out to be unusable when their data was read.
     damaged: BTreeSet<String>,
@@ -46,7 +47,8 @@ pub(crate) fn all_shards(shards: u16) -> BTreeMap<ShardId, Timeline> {
 }
 
 impl Selector {
-    /// Returns the chain of each shard at a time, in the latest timeline before the given one.
+    /// Returns the backup chain that restores each shard as of `until`. A chain is in the shard's
+    /// latest timeline before the one that `shards` has for it.
     pub(crate) async fn select(
         &mut self,
         bucket: &Bucket,

@@ -34,7 +34,8 @@ const APPEND_BYTES: usize = 128 << 10;
 
 const LOG_EVERY: Duration = Duration::from_secs(5);
 
-/// Fills replicas, and remembers which of them have their tables.
+/// Loads the tables and the log of shards from a backup into their replicas. It remembers which
+/// replicas have their tables already, so that another attempt can resume.
 pub(super) struct Filler<'a> {
     pub(super) bucket: &'a Bucket,
     pub(super) selector: Selector,

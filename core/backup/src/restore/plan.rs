@@ -61,8 +61,9 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Adds a gap if the cluster has gone on with another backup since: one that a record names, or
-    /// the one to which it is going to upload.
+    /// Adds a gap to the plan if the cluster has since continued in another backup, whose data this
+    /// restore would lack. That backup is either named by a restore record, or is `backup`, to
+    /// which the restored cluster is going to upload.
     pub(super) async fn check_successor(
         &mut self,
         records: &[RestoreRecord],
@@ -167,7 +168,8 @@ async fn check_reach(source: &Bucket, metadata: &[StateName], until: Timestamp) 
     }
 }
 
-/// Reads the newest intact one of the objects that existed at a time.
+/// Reads the newest intact object among `names` that was written by `until`. The objects hold
+/// cluster metadata or rule states, and damaged ones are skipped.
 async fn newest<T>(
     source: &Bucket,
     names: &[StateName],

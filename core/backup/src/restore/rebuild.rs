@@ -29,8 +29,9 @@ const REPAIR_EVERY: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// The restore of a whole cluster, which ends for all shards or for none. So a restore that
-    /// stops at a gap uploads nothing that a later one would prefer.
+    /// The restore of a whole cluster, which completes for all shards or for none. So a restore
+    /// that stops at a gap in the backup uploads nothing that a later restore would prefer to the
+    /// original data.
     Restore { accepts_loss: bool },
     /// The repair of single shards in a running cluster. A shard with a gap waits for the operator,
     /// and does not hold up the others.
@@ -240,7 +241,9 @@ fn unaccepted_gaps(
     Gap::in_shards(lost.keys().copied().filter(|shard| !accepts_loss(shard)), chains)
 }
 
-/// Seals a replica that was filled from a chain. Without one, it keeps a survivor or begins empty.
+/// Ends the rebuild of a replica by sealing it in its new timeline. `chain` is the backup chain
+/// from which it was filled. Without one, a replica that has survived keeps its data, and any other
+/// begins empty.
 async fn seal(
     parked: &ParkedReplica,
     timeline: Timeline,
@@ -290,8 +293,8 @@ pub(crate) struct Rebuilds {
     stopped: Option<Stopped>,
 }
 
-/// Orders to rebuild shards that have stopped at a gap in the backup. Each attempt may download
-/// much, so they wait for the operator and are retried rarely.
+/// The shard rebuilds that have stopped at a gap in the backup. Each attempt may download much, so
+/// they wait for the operator and are retried rarely.
 struct Stopped {
     orders: BTreeMap<u16, Timeline>,
     gaps: Vec<Gap>,

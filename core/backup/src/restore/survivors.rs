@@ -15,9 +15,10 @@ use crate::objects::bucket::Bucket;
 /// the result.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Gives the state a new generation. The lost cores may have gone on without the survivors for a
-/// while, so the state also gets newer metadata from the bucket. Only the rebuild of the shards ends
-/// their uploads, since the new cluster may still fail to begin.
+/// Reserves a new generation in the bucket for the cluster that the surviving cores begin, and sets
+/// it in `state`. The lost cores may have gone on without the survivors for a while, so `state`
+/// also gets the bucket's cluster metadata if that is newer. The uploads of the lost cores are
+/// ended only by the rebuild of the shards, since the new cluster may still fail to begin.
 pub(crate) async fn take_over(bucket: &Bucket, state: &mut RestoredState) -> Result<()> {
     let bucket = &bucket.retrying_for(RETRY_TIMEOUT);
     let cluster = state.metadata.membership.cluster.clone();

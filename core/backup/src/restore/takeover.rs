@@ -41,7 +41,8 @@ pub(super) async fn check_abandoned(bucket: &Bucket, now: Timestamp) -> Result<(
     Ok(())
 }
 
-/// The highest generation that a bucket knows.
+/// The highest generation of the cluster that the bucket records as begun, or as reserved by a
+/// restore. Each restore begins a new generation.
 pub(super) async fn last_generation(bucket: &Bucket) -> Result<u16> {
     let fenced = bucket.names(GENERATIONS).await?.last().map(|GenerationName(last)| *last);
     let reserved = bucket.names::<RestoreName>(RESTORES).await?.last().map(|last| last.generation);

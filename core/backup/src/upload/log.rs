@@ -45,7 +45,8 @@ struct Backlog {
 }
 
 impl LogUploads {
-    /// Runs one round of uploads, and returns the delay until the next one.
+    /// Uploads the shards' new log entries as one object, and returns the delay until the next
+    /// round.
     pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
         let id = match self.id.take() {
             Some(id) => id,

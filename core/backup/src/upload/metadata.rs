@@ -30,15 +30,17 @@ const RULES_EVERY: u32 = 6;
 #[derive(Default)]
 pub(crate) struct MetadataUploads {
     metadata: Option<Arc<ClusterMetadata>>,
-    /// The number of the latest request for tables at the time of the last upload.
+    /// The cluster's `tables_round` at the last upload of the metadata. It rises with each request
+    /// to upload all tables, which also makes the metadata due.
     tables_round: u64,
     uploaded_rules: Option<Arc<RuleStates>>,
-    /// The next states to upload, and the time at which they were taken.
+    /// The snapshot of the rule states that is uploaded next, and the time at which it was taken.
     next_rules: Option<(Arc<RuleStates>, Timestamp)>,
 }
 
 impl MetadataUploads {
-    /// Runs one round of uploads, and returns the delay until the next one.
+    /// Uploads the cluster metadata and the rule states if they are due and this core leads the
+    /// metadata. Returns the delay until the next round.
     pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
         check_key(uploader).await?;
         if uploader.cluster.leads_metadata() {

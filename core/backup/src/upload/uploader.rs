@@ -64,14 +64,15 @@ impl Uploader {
         self.record(id, BackupChange::BeginBackup { now: self.now() }).await
     }
 
-    /// The time for the names of objects. Later objects can never have an earlier one, so it must
-    /// not follow a wrong clock far ahead.
+    /// The current time, for the names of new objects. A later object must never have an earlier
+    /// time, so this time does not follow a wrong clock that jumps far ahead.
     pub(crate) fn now(&self) -> Timestamp {
         self.cluster.steady_now()
     }
 
-    /// Records an upload that began after `connect` had returned `id`. Edges rely on the record, so
-    /// it checks the bucket once more.
+    /// Records a finished upload in the cluster metadata. `id` is the backup's id that `connect`
+    /// returned before the upload began. Edges rely on the record, so it first checks again that
+    /// this cluster may upload to the bucket.
     pub(crate) async fn confirm(&self, id: u64, change: BackupChange) -> Result<()> {
         self.connect().await?;
         self.record(id, change).await

@@ -37,7 +37,8 @@ pub(crate) struct Upkeep {
 }
 
 impl Upkeep {
-    /// Runs one round of upkeep, and returns the delay until the next one.
+    /// Runs the maintenance of the backup that is due: deleting expired objects, looking for
+    /// missing ones, or verifying all. Returns the delay until the next round.
     pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
         let cluster = &uploader.cluster;
         let now = uploader.now();

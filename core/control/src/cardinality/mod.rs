@@ -35,9 +35,11 @@ use crate::usage::ask_others;
 
 const MIN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(120);
-/// The pause after a count is this many times its duration, within `MIN_PAUSE` and `MAX_PAUSE`.
+/// After counting the label sets of all tenants, the task sleeps this many times as long as the
+/// counting took, within `MIN_PAUSE` and `MAX_PAUSE`.
 const PAUSE_FACTOR: u32 = 100;
-/// The number of consecutive counts that may lack shards before an incomplete one is used.
+/// A count of label sets that has not covered each shard exactly once is discarded, unless this
+/// many in a row were inexact.
 const MAX_INEXACT: u32 = 3;
 
 type Counts = BTreeMap<String, TenantCounts>;
@@ -45,8 +47,8 @@ type Counts = BTreeMap<String, TenantCounts>;
 pub struct Cardinality {
     cluster: Cluster,
     series: SpanSeries,
-    /// The latest counts of all tenants. They are empty unless this core leads the cluster
-    /// metadata.
+    /// The latest counts of each tenant's label sets. They are empty unless this core leads the
+    /// cluster metadata.
     latest: Mutex<Arc<Counts>>,
 }
 
@@ -98,7 +100,8 @@ impl Cardinality {
         response
     }
 
-    /// Keeps the restrictions up to date while this core leads the cluster metadata.
+    /// Periodically counts the tenants' label sets, and updates the restrictions on new label sets
+    /// that the edges enforce. It does so only while this core leads the cluster metadata.
     pub(crate) async fn run(&self) -> Infallible {
         let mut pause = MIN_PAUSE;
         let mut inexact = 0;

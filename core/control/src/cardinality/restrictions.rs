@@ -10,7 +10,8 @@ use tributary_proto::link::{LabelSetCount, TenantCounts};
 
 /// The number of span names on one day up to which a service gets no learned templates.
 pub(crate) const MAX_HONEST_NAMES: usize = 1000;
-/// The limit for a tenant's number of restricted services, and also for that of its sampled ones.
+/// The maximum number of a tenant's services whose labels are restricted, and also of those whose
+/// span names are sampled.
 const MAX_SERVICES: usize = 100;
 
 pub(super) fn restrictions(

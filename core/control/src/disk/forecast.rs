@@ -15,7 +15,8 @@ use tributary_time::Millis;
 /// The number of finished days whose mean is assumed for each coming day. A week has weekdays and
 /// a weekend.
 const TYPICAL_DAYS: i64 = 7;
-/// The oldest days are ignored while they are this many times smaller than the largest recent day.
+/// When the forecast looks for a tenant's first day of data, it skips days that are this many times
+/// smaller than the largest recent day, since they hold only stray data.
 const STRAY_RATIO: u64 = 100;
 /// The days for which expired hourly rollups may stay on disk, until their whole month has expired.
 const REST_OF_MONTH_DAYS: i64 = 30;
@@ -74,7 +75,9 @@ pub(super) fn forecast(tenants: &[TenantData], today: i64, available_bytes: u64)
 }
 
 impl Changes {
-    /// Adds a kind of data that is written on its own day, and stays for `lifetime` days.
+    /// Adds the growth and the expiry of one kind of a tenant's data to the forecast. The data is
+    /// written on the day to which it belongs, and stays for `lifetime` days. `bytes_of` selects
+    /// the kind.
     fn add_kind(&mut self, tenant: &TenantData, lifetime: i64, bytes_of: fn(&DayBytes) -> u64) {
         let today = self.today;
         let typical = tenant.mean_before(today, lifetime - 1, bytes_of);
@@ -88,7 +91,8 @@ impl Changes {
         self.add_coming_days(today + 1, lifetime, typical);
     }
 
-    /// Adds the minutes, which are written when the full resolution of their day expires.
+    /// Adds the growth and the expiry of a tenant's one-minute rollups to the forecast. They are
+    /// written when the full resolution of their day expires.
     fn add_minutes(&mut self, tenant: &TenantData) {
         let today = self.today;
         let begin = lifetime_days(tenant.retention.raw);
@@ -110,7 +114,8 @@ impl Changes {
         self.add_coming_days(first_raw + begin, end - begin, typical);
     }
 
-    /// Adds `bytes` on each day from `first` on. After `lifetime` days, as much expires each day.
+    /// Adds data to the forecast that grows by `bytes` a day from the day `first` on. The growth
+    /// ends after `lifetime` days, since as much then expires each day.
     fn add_coming_days(&mut self, first: i64, lifetime: i64, bytes: i128) {
         for day in first..(first + lifetime).min(self.today + HORIZON_DAYS) {
             self.add(day, bytes);
@@ -126,8 +131,9 @@ impl Changes {
 }
 
 impl TenantData {
-    /// The first day of the data, if that is before `end`. A few late spans do not make a day, and
-    /// neither does history that was imported from weeks ago.
+    /// The first day with a substantial amount of the tenant's data, among the two weeks before
+    /// `end`. So neither a few late spans nor older imported history count as the beginning of the
+    /// data.
     fn first_day_before(&self, end: i64, bytes_of: fn(&DayBytes) -> u64) -> Option<i64> {
         let recent = self.days.range(end - TYPICAL_DAYS..=end);
         let least = recent.map(|(_, bytes)| bytes_of(bytes)).max().unwrap_or(0) / STRAY_RATIO;
@@ -135,7 +141,8 @@ impl TenantData {
         days.find(|(_, bytes)| bytes_of(bytes) > least).map(|(day, _)| *day)
     }
 
-    /// The mean bytes of the last days before `end`, of which at most `retained` still exist.
+    /// The tenant's mean bytes per day over the last whole days before `end`. It uses at most a
+    /// week, and at most `retained` days, since older ones have expired.
     fn mean_before(&self, end: i64, retained: i64, bytes_of: fn(&DayBytes) -> u64) -> i128 {
         let Some(oldest) = self.first_day_before(end, bytes_of) else { return 0 };
         // The data probably began in the middle of its oldest day.

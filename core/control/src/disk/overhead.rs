@@ -6,14 +6,15 @@ use std::collections::VecDeque;
 /// The number of measurements that are kept: one day of them, at one a minute.
 const MAX_MEASUREMENTS: usize = 1440;
 
-/// Smooths the measured overhead by its median over a day, since it rises and falls in a sawtooth.
+/// Estimates the disk space that anything but stored data takes, such as logs and compactions. It
+/// uses the median over a day, since the measurements rise and fall in a sawtooth.
 #[derive(Default)]
 pub(super) struct Overhead {
     measured_bytes: VecDeque<u64>,
 }
 
 impl Overhead {
-    /// Adds a measurement, and returns the usual overhead in bytes.
+    /// Adds a measurement of the disk overhead, and returns the median of the last day, in bytes.
     pub(super) fn add(&mut self, bytes: u64) -> u64 {
         if self.measured_bytes.len() == MAX_MEASUREMENTS {
             self.measured_bytes.pop_front();

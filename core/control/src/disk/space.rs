@@ -10,11 +10,13 @@
 //! Other programs do not respect the margin. So a core whose disk is getting tight also keeps a
 //! file, its *reserve*, which it deletes when nothing else is free (decision 0083).
 
-/// The upper limit of the margin, which is otherwise a twentieth of the disk.
+/// The upper limit of the margin, the disk space that a core keeps free for retention, deletes and
+/// compaction. The margin is otherwise a twentieth of the disk.
 const MAX_MARGIN_BYTES: u64 = 2 << 30;
-/// The upper limit of the reserve, which is otherwise a sixteenth of the disk.
+/// The upper limit of the reserve, a file that a core deletes when nothing else is free. The
+/// reserve is otherwise a sixteenth of the disk.
 const MAX_RESERVE_BYTES: u64 = 64 << 20;
-/// A disk with more free bytes than this gets no reserve yet.
+/// A core creates its reserve file only once the disk has fewer free bytes than this.
 const TIGHT_BYTES: u64 = 4 * MAX_MARGIN_BYTES;
 /// With fewer free bytes than this, a checkpoint may fail.
 const EXHAUSTED_BYTES: u64 = 32 << 20;
@@ -34,12 +36,14 @@ impl DiskSpace {
         self.usable_bytes() < self.margin_bytes()
     }
 
-    /// Whether the built-in edge has to stop buffering what the shards refuse.
+    /// Whether the free space is below half of the margin. The built-in edge then rejects requests,
+    /// so that it does not fill the disk with batches that the shards refuse.
     pub fn is_full(self) -> bool {
         self.usable_bytes() < self.margin_bytes() / 2
     }
 
-    /// The size that the file with the reserve should have now.
+    /// The size that the core's reserve file should have now: its full size once the disk gets
+    /// tight, and zero when the disk is exhausted.
     pub fn wanted_reserve_bytes(self) -> u64 {
         if self.free_bytes < EXHAUSTED_BYTES.min(self.margin_bytes() / 4) {
             0
@@ -50,8 +54,8 @@ impl DiskSpace {
         }
     }
 
-    /// The free space that would be left beside a whole reserve. Deleting the reserve therefore
-    /// lets no batches in.
+    /// The free space that would be left if the reserve file had its full size. Deleting that file
+    /// does not raise this figure, so it does not make the core accept batches again.
     fn usable_bytes(self) -> u64 {
         (self.free_bytes + self.reserved_bytes).saturating_sub(self.whole_reserve_bytes())
     }

@@ -10,7 +10,8 @@ use tributary_tls::pki::PeerName;
 use super::row_filter::KnownIds;
 use super::throttle::Throttle;
 
-/// The accounts by the names in the edges' certificates, which an edge cannot choose.
+/// What this core remembers about each edge that sends requests to it. The key is the name in the
+/// edge's certificate, which an edge cannot choose.
 #[derive(Default)]
 pub(crate) struct EdgeAccounts(Mutex<BTreeMap<PeerName, Arc<EdgeAccount>>>);
 

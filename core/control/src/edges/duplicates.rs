@@ -27,14 +27,16 @@ const ROTATE_EVERY: Duration = Duration::from_secs(300);
 /// The number of fingerprints in each of the two generations, which then takes about 5 MB. That is
 /// five minutes of 40,000 requests a second. With more, fingerprints are forgotten earlier.
 const MAX_REMEMBERED: usize = 50_000;
-/// The most fingerprints that wait on one core. Further ones are dropped.
+/// The maximum number of sampled request fingerprints that a core queues for the leader of the
+/// cluster metadata. Further ones are dropped.
 const MAX_WAITING: usize = 4 * SampledRequests::MAX_FINGERPRINTS;
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
 pub struct DuplicateFinder {
     cluster: Cluster,
-    /// The latest sample of each edge that reports to this core.
+    /// The request fingerprints that each edge has last reported to this core, until they are sent
+    /// to the leader of the cluster metadata.
     waiting: Mutex<BTreeMap<String, Vec<SampledRequests>>>,
     seen: Mutex<SeenRequests>,
     duplicates: Counter,
@@ -72,8 +74,8 @@ impl DuplicateFinder {
         }
     }
 
-    /// Sends the waiting samples to the leader of the cluster metadata. A lost request only makes
-    /// the sample smaller.
+    /// Sends the queued request fingerprints to the leader of the cluster metadata, which looks for
+    /// duplicates among them. A failed send is not retried, since it only makes the sample smaller.
     pub(crate) async fn send_to_leader(&self) {
         let waiting = std::mem::take(&mut *self.waiting.lock());
         let request = CompareRequests { samples: waiting.into_values().flatten().collect() };
@@ -118,7 +120,8 @@ impl SeenRequests {
         }
     }
 
-    /// Returns the other edge that has counted the request, if there is one.
+    /// Records that `edge` has counted the request with this fingerprint. Returns the name of
+    /// another edge that has counted it before, but only once for each request.
     fn add(&mut self, fingerprint: u64, edge: &str) -> Option<String> {
         if self.recent.len() == MAX_REMEMBERED || self.recent_since.elapsed() >= ROTATE_EVERY {
             self.earlier = std::mem::take(&mut self.recent);

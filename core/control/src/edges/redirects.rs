@@ -10,25 +10,28 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tributary_tls::pki::PeerName;
 
-/// An edge is refused for this long at the beginning of each period.
+/// How long a slow core redirects an edge to the other cores, at the beginning of each `PERIOD`.
+/// For the rest of the period it serves the edge, which may reach no other core.
 const REFUSAL: Duration = Duration::from_secs(5);
 const PERIOD: Duration = Duration::from_secs(60);
-/// An edge that has not asked for this long has found another core. It then probes this one only
-/// every ten seconds.
+/// A slow core assumes that an edge has moved to another core once it has sent no request for this
+/// long. Such an edge probes this core only every ten seconds.
 const LONGEST_GAP: Duration = Duration::from_secs(4);
 
 /// The edges that keep sending requests to this core while it is slow.
 #[derive(Default)]
 pub(crate) struct Redirects(Mutex<BTreeMap<PeerName, RequestTimes>>);
 
-/// When an edge's first and latest request arrived, among those without a long gap in between.
+/// The arrival times of the first and the latest request in an edge's current run of requests. A
+/// gap of `LONGEST_GAP` ends the run.
 struct RequestTimes {
     first: Instant,
     latest: Instant,
 }
 
 impl Redirects {
-    /// Takes note of a request, and returns whether to send the edge away.
+    /// Records a request of an edge to this slow core, and returns whether to redirect the edge to
+    /// another core.
     pub(crate) fn is_redirected(&self, edge: &PeerName, now: Instant) -> bool {
         let mut edges = self.0.lock();
         let keeps_asking = |times: &RequestTimes| now - times.latest < LONGEST_GAP;

@@ -23,7 +23,8 @@ use crate::tokens::read_scope;
 pub struct EdgeRegistry {
     cluster: Cluster,
     status: ClusterStatus,
-    /// Edges of this process that are listed too.
+    /// The edges that run in this core's own process. They are listed in addition to the registered
+    /// ones.
     own: Vec<EdgeStatus>,
 }
 

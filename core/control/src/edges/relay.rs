@@ -28,13 +28,17 @@ metric_specs! {
 /// The relay's memory limit for decisions. Beyond it, the oldest decisions of the largest tenant
 /// are evicted.
 const LIMIT_BYTES: usize = 64 << 20;
-/// The memory of a publication besides its decisions and their ages, in bytes.
+/// The fixed memory of a publication, the tail sampling decisions that an edge has sent in one
+/// request, in bytes. The decisions and their ages come on top.
 const OVERHEAD_BYTES: usize = 128;
-/// A response ends with the publication that reaches this size.
+/// The size limit for the tail sampling decisions in one response, in bytes. The publication that
+/// crosses the limit is still included.
 const RESPONSE_BYTES: usize = 256 << 10;
-/// How long decisions are kept beyond the tenant's `wait`, for an edge that is down.
+/// How long tail sampling decisions are kept beyond the tenant's setting `wait`, so that an edge
+/// that was down can still read them.
 const KEEP_LONGER: Duration = Duration::from_secs(600);
-/// How long the rate of a sender counts without a new request.
+/// How long the relay keeps the rate of spans that an edge has reported, after that edge's last
+/// request.
 const RATE_VALID: Duration = Duration::from_secs(30);
 /// The timeout for the leader's response. An edge that waits too long for a response leaves its
 /// core.
@@ -54,7 +58,9 @@ pub(crate) enum RelayError {
     Leader(#[from] ReplicationError),
 }
 
-/// Passes decisions to the relay that is in use, and has the relay of this core.
+/// Serves the requests through which edges share their tail sampling decisions. It passes them to
+/// the relay on the leader of the cluster metadata, and owns the relay for the time when this core
+/// is that leader.
 pub struct RelayService {
     cluster: Cluster,
     relay: Mutex<Relay>,
@@ -80,11 +86,11 @@ struct Publication {
     arrived: Instant,
     expires: Instant,
     decisions: Bytes,
-    /// The age of each decision when it arrived.
+    /// The age of each tail sampling decision when it arrived at the relay.
     ages_seconds: Box<[u32]>,
-    /// The sender of the publication, if it was still reading older publications and so will reach
-    /// this one. It would otherwise take its own decisions for new ones, and store them for another
-    /// wait.
+    /// The edge that has published these decisions, if they have to be skipped when it reads. That
+    /// is so if it was still reading older publications, and so will reach this one. It would
+    /// otherwise take its own decisions for new ones, and store them for another wait.
     hidden_from: Option<Box<str>>,
 }
 
@@ -211,8 +217,8 @@ impl Relay {
 }
 
 impl TenantDecisions {
-    /// Returns the decisions from a position on. If not all of them fit, the response has the
-    /// position at which the reader continues.
+    /// Returns the tail sampling decisions from `position` on, for the edge `reader`. If they do
+    /// not all fit in one response, it has the position at which the reader continues.
     fn read(&self, position: u64, reader: &str) -> SharedDecisions {
         let first = self.publications.partition_point(|older| older.position < position);
         let mut response = SharedDecisions::default();

@@ -43,9 +43,10 @@ const ENTRY_BYTES: u64 = 64;
 /// Ids by their tenant, their day, and whether they are those of groups.
 type IdsByDay = BTreeMap<(Tenant, i64, bool), BTreeSet<u128>>;
 
-/// Hashes of the ids that are known to be in the scope of one edge. Forgetting one is always safe.
+/// A cache of the series and group ids whose labels are known to be in the scope of one edge, as
+/// hashes. Evicting an id is always safe, since it is then looked up again.
 pub(super) struct KnownIds {
-    /// The seed is secret, so that an edge cannot make two ids collide.
+    /// The seed of the hashes. It is secret, so that an edge cannot make two ids collide.
     seed: u64,
     recent: HashSet<u64>,
     earlier: HashSet<u64>,
@@ -61,7 +62,8 @@ pub(super) struct RowFilter<'a> {
     pub(super) shard: ShardId,
 }
 
-/// What a first pass over a batch has found.
+/// The result of checking a batch against an edge's scope without any lookup: whether it has rows
+/// outside the scope, and the ids whose labels still have to be looked up.
 #[derive(Default)]
 struct Findings {
     has_foreign_rows: bool,
@@ -154,7 +156,8 @@ impl RowFilter<'_> {
         Ok(())
     }
 
-    /// Checks the rows that have labels, and remembers their ids.
+    /// Checks the rows of a batch that carry labels against the edge's scope, and caches the ids of
+    /// those within it. For rows with only an id, it collects the ids that are not in the cache.
     fn examine(&self, batch: &[u8]) -> Result<Findings, DecodeError> {
         let mut findings = Findings::default();
         let mut tenant = Tenant::default();
@@ -206,7 +209,8 @@ impl RowFilter<'_> {
         tenant.is_system() && labels.is_none_or(is_own)
     }
 
-    /// Returns those ids that the shard does not have with labels in the scope.
+    /// Looks up the `unknown` ids in the shard, and returns those that it does not have, or whose
+    /// labels are outside the edge's scope.
     async fn foreign_ids(
         &self,
         mut unknown: IdsByDay,
@@ -261,8 +265,9 @@ impl RowFilter<'_> {
         Ok(unknown.into_iter().flat_map(with_tenant).collect())
     }
 
-    /// Records the loss of dropped rows before the shard goes on without them. Only tenants in the
-    /// scope are warned of it, or the edge could put a warning on the queries of any tenant.
+    /// Records a data loss for rows that are dropped because they are outside the edge's scope,
+    /// before the shard goes on without them. Only tenants in the scope are warned of it, or the
+    /// edge could put a warning on the queries of any tenant.
     async fn record(
         &self,
         from: Timestamp,

@@ -12,14 +12,17 @@ use tributary_access::Rate;
 use tributary_proto::{ProducerId, ShardId};
 use tributary_raft::Cluster;
 
-/// What each message counts in the rate of a scope besides its payload, in bytes.
+/// The bytes that each message of an edge counts toward the rate limit of its scope, in addition to
+/// its payload.
 pub(super) const MESSAGE_BYTES: usize = 1 << 10;
 /// The rate limit for an edge's requests that carry no batches.
 const REQUESTS_PER_SECOND: u64 = 1000;
-/// The number of requests that one change of the cluster metadata counts as.
+/// The number of requests that one change of the cluster metadata counts as in an edge's request
+/// rate limit.
 const CHANGE_REQUESTS: u64 = 100;
-/// The burst size of an edge's new producers. They are limited because each start of an edge is a
-/// producer, which the shards remember long after it is closed.
+/// The number of new producers that an edge may register in a burst. The rate of new producers is
+/// limited because each start of an edge is one, and the shards remember it long after it is
+/// closed.
 const NEW_PRODUCERS_AT_ONCE: u32 = 256;
 const NEW_PRODUCER_EVERY: Duration = Duration::from_secs(10);
 /// The limit for an edge's open producers in a shard. An edge closes its earlier producers before
@@ -93,7 +96,8 @@ impl Throttle {
         take(&self.bytes, max_rate, bytes as u64).await.ok_or(Throttled::Bytes)
     }
 
-    /// Waits until the edge may have ids looked up in a shard.
+    /// Waits for one of the edge's slots for looking up the labels of ids in a shard, which the
+    /// check of its scope needs. The lookup's cost counts toward `max_rate`.
     pub(super) async fn begin_lookup(&self, max_rate: u64) -> Lookup<'_> {
         let _permit = self.lookups.acquire().await.expect("it is never closed");
         Lookup { bytes: &self.bytes, max_rate, began: Instant::now(), cost: None, _permit }

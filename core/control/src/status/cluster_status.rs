@@ -312,7 +312,8 @@ impl ClusterStatus {
         report.inspect_err(|error| self.cluster.report_protocol_error(core, &error.to_string()))
     }
 
-    /// Says which replicas a shard lacks, and which still have to move.
+    /// Compares a shard's replicas with the cores that the ring assigns to it, and notes in `shard`
+    /// which replicas are missing or unhealthy, and which still have to move.
     fn compare_with_ring(&self, shard: &mut ShardStatus, reports: &Reports) {
         let id = RaftGroupId(shard.shard);
         let topology = self.cluster.topology();

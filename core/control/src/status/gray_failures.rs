@@ -13,9 +13,11 @@ use tributary_time::Millis;
 
 use super::edge_lags::edge_lags;
 
-/// An edge is late from this lag on, as in the alert `TributaryEdgeLagging`.
+/// The status warns of an edge that lags by more than this, as the alert `TributaryEdgeLagging`
+/// does.
 const MAX_EDGE_LAG: Millis = Millis::from_mins(2);
-/// Data expires by whole days, so a smaller lag of the deletion clock hardly matters.
+/// The status warns if the deletion clock, by which data expires, is further behind the cluster
+/// time than this. Data expires by whole days, so a smaller lag hardly matters.
 const MAX_DELETION_LAG: Millis = Millis::DAY;
 /// How long the status tells of a reverted disk, as the alert `TributaryCoreReverted` does.
 const REVERT_WARNING: Duration = Duration::from_secs(15 * 60);

@@ -104,7 +104,8 @@ pub(crate) fn can_change(status: &StatusResponse, metadata: &ClusterMetadata) ->
     status.metadata.iter().chain(&status.rule_states).all(|group| has_quorum(group, metadata))
 }
 
-/// The core that would begin a new cluster without a quorum. All survivors choose the same one.
+/// The surviving core that has to begin the new cluster after the quorum was lost: the one with the
+/// most advanced replica of the cluster metadata. All survivors choose the same one.
 pub(crate) fn best_survivor(cluster: &Cluster, status: &StatusResponse) -> Option<u64> {
     let membership = cluster.membership();
     let cores = membership.cores.keys().copied().filter(|id| !membership.is_lost(*id));

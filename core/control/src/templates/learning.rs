@@ -43,12 +43,15 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of spans in a day from which on a span name counts as established.
 const ESTABLISHED_SPANS: f64 = 100.0;
-/// How long ago the day ends in which the spans of established names are counted.
+/// To find the established span names, the spans of each name are counted over 24 hours that end
+/// this long before now.
 const ESTABLISHED_BEFORE: Millis = Millis::from_mins(10);
-/// The free capacity below which a service gives up the templates that it no longer uses.
+/// When a service has fewer bytes than this left for new templates, its unused templates are
+/// removed.
 const LITTLE_BYTES: usize = 8 << 10;
-/// The interval at which unused templates are looked for, and at which proposed templates get their
-/// kept names.
+/// The interval at which the templates of all services are reviewed, even without new span names. A
+/// review looks for unused templates, and for the names that proposed templates have to keep
+/// unchanged.
 const REVIEW_EVERY: Duration = Duration::from_secs(900);
 
 pub struct TemplateLearner {
@@ -70,7 +73,8 @@ impl TemplateLearner {
         TemplateLearner { cluster, rules, series, cardinality, samples: Mutex::default() }
     }
 
-    /// Learns templates, and passes the samples of the edges in this process on to the leader.
+    /// Learns templates for span names while this core leads the cluster metadata. It also sends
+    /// the span names that the edges in this process have sampled to the leader.
     pub async fn run(self: Arc<Self>) {
         let report = self.cluster.access().report_span_names(|names| self.send_to_leader(names));
         tokio::join!(Box::pin(report), Box::pin(self.learn()));

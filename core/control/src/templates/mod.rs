@@ -59,7 +59,8 @@ impl Templates {
         TemplateList { templates }
     }
 
-    /// Makes all changes of an operator's request, or none.
+    /// Applies an operator's changes to the span name templates of one service: all of them, or
+    /// none.
     pub async fn change(
         &self,
         tenant: Tenant,
@@ -164,7 +165,8 @@ fn used_bytes(registry: &TenantRegistry, tenant: &Tenant) -> usize {
     registry.templates.get(tenant).map_or(0, TenantTemplates::bytes)
 }
 
-/// The bytes that learning may add to a service. It may have as much as its tenant has left, so
+/// The bytes of templates that learning may still add to a service. A service may use only as much
+/// as then remains free for its tenant, and a tenant as much as remains free in the cluster. So
 /// other services and the operator still have capacity.
 fn free_bytes(registry: &TenantRegistry, tenant: &Tenant, service: &ServiceTemplates) -> usize {
     let tenant_bytes = used_bytes(registry, tenant);

@@ -11,8 +11,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cardinality::MAX_HONEST_NAMES;
 
-/// The memory limit for all samples. It is divided equally among tenants, and then among their
-/// services.
+/// The memory limit for all sampled span names. It is divided equally among tenants, and then among
+/// their services.
 const MAX_BYTES: usize = 24 << 20;
 const MAX_SERVICE_BYTES: usize = 8 << 20;
 
@@ -22,7 +22,8 @@ pub(super) struct Samples(BTreeMap<Tenant, BTreeMap<String, ServiceSample>>);
 #[derive(Clone, Default)]
 pub(super) struct ServiceSample {
     pub(super) names: ServiceNameSample,
-    /// The hashes of the names of one day, until they are too many.
+    /// The hashes of the service's distinct span names of one day. They show whether it has too
+    /// many names, and no more are added once it has.
     names_today: BTreeSet<u64>,
     day: i64,
     has_news: bool,
@@ -63,7 +64,8 @@ impl Samples {
         }
     }
 
-    /// Drops the samples that are no longer wanted, and lists those with new names.
+    /// Returns the services whose samples have new span names since the last call. It also drops
+    /// the samples of services that the tenant registry no longer asks for.
     pub(super) fn take_news(&mut self, registry: &TenantRegistry) -> Vec<(Tenant, String)> {
         let mut news = Vec::new();
         self.0.retain(|tenant, services| {

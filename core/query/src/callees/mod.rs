@@ -21,10 +21,12 @@ use tributary_time::Timestamp;
 use self::search::{Search, any_of};
 use crate::source::{ExemplarSet, SeriesExemplars, SourceError, SpanSource};
 
-/// The name of the callee of an overflow group, which has no peer.
+/// The name that stands for the callee of an overflow group, since such a group has no `peer`
+/// label.
 const OTHER: &str = "other";
 
-/// A service, or something that services call.
+/// A node of the service dependency graph: a service, or something that services call, such as a
+/// host or a queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Node {
     pub name: String,
@@ -33,7 +35,8 @@ pub struct Node {
 
 #[derive(Debug, Default)]
 pub struct Callees {
-    /// For each address, how many calls of which caller are known to have reached which service.
+    /// For each address, the number of calls to it that are known for each pair of calling service
+    /// and called service.
     reached: BTreeMap<String, BTreeMap<(String, String), usize>>,
     /// The services that were called.
     services: BTreeSet<String>,
@@ -151,8 +154,8 @@ impl Callees {
         patterns.join("|")
     }
 
-    /// The caller and the callee of a series of dependencies. A queue is the caller of its
-    /// consumers.
+    /// Returns the caller and the callee of a dependency series, given its labels. A queue counts
+    /// as the caller of its consumers.
     pub fn ends(&self, labels: &Labels, naming: &Naming) -> [Node; 2] {
         let label = |name: &str| labels.get(name).unwrap_or_default();
         let service = |name: &str| Node { name: name.into(), kind: PeerKind::Service };

@@ -15,7 +15,8 @@ use crate::source::{
 };
 use crate::steps::Steps;
 
-/// How far before the end of the range addresses are looked up.
+/// The longest time range in which the service names of addresses are looked up. Of a longer range,
+/// only this much at its end is searched.
 const MAX_RANGE: Millis = Millis::from_days(14);
 const MAX_EARLIER_HOURS: usize = 12;
 /// The most steps of the query that finds out in which hours each address had calls.
@@ -109,7 +110,8 @@ impl Search<'_> {
     }
 }
 
-/// The exemplars of a group are stored by the hour.
+/// Rounds a time down to the start of its hour. The search goes by hours, since the exemplars of a
+/// group are stored by the hour.
 fn start_of_hour(time: Timestamp) -> Timestamp {
     time.saturating_sub(time.offset_in(Millis::HOUR))
 }

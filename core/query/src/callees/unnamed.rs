@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_time::Timestamp;
 
-/// The most hours in which one address is looked up. Without this limit, an external host, which
-/// never gets a name, would be looked up in every hour.
+/// The most hours whose exemplars are searched for the service name of one address. Without this
+/// limit, an external host, which never gets a name, would be looked up in every hour.
 const MAX_ATTEMPTS: usize = 2;
 
 #[derive(Debug, Default)]
@@ -28,7 +28,8 @@ impl UnnamedAddresses {
         self.0.entry(address.into()).or_default().hours.extend(hours);
     }
 
-    /// Returns the start of the next hour to read, with the addresses to look up in it.
+    /// Picks the next hour whose exemplars are searched: the one with calls to the most addresses
+    /// that still lack a service name. Returns its start and those addresses.
     pub(super) fn next_hour(
         &mut self,
         is_named: impl Fn(&str) -> bool,

@@ -10,7 +10,8 @@ pub(crate) enum Elementwise {
     Filter(fn(f64, f64) -> bool),
     /// A comparison that returns 1 for true and 0 for false.
     Test(fn(f64, f64) -> bool),
-    /// An operation that only histograms have.
+    /// An operator that is defined only for native histograms (`</` or `>/`), and has no result for
+    /// two floats.
     Undefined,
 }
 

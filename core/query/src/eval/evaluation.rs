@@ -68,7 +68,8 @@ struct Running {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// The program has not finished. The number is that of the cells that this portion computed.
+    /// The program has not finished. The value is the number of cells that were computed since it
+    /// last paused.
     More(usize),
     Done,
 }

@@ -167,7 +167,8 @@ impl Columns {
         has_removed
     }
 
-    /// Turns the cells with histograms into floats.
+    /// Discards the native histograms, but keeps their cells, which then count as floats. The
+    /// caller has to set their values.
     pub(crate) fn forget_histograms(&mut self) {
         self.natives = NativeColumn::default();
     }

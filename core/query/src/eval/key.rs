@@ -10,7 +10,7 @@ use crate::source::Grouping;
 /// The labels by which a series is grouped or matched, as names and values sorted by name.
 pub(crate) type Key<'a> = Vec<(&'a str, &'a str)>;
 
-/// The rule that selects the labels of a key.
+/// Which labels of a series make up the key by which it is grouped or matched.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum KeyOf<'n> {
     /// The key has only the listed labels, whose names are sorted.
@@ -26,7 +26,7 @@ impl KeyOf<'_> {
 }
 
 impl KeyOf<'_> {
-    /// Whether keys have this label.
+    /// Whether the label is part of the key.
     pub(crate) fn keeps(&self, label: &str) -> bool {
         match self {
             KeyOf::Only(names) => listed(names, label),

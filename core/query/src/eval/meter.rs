@@ -38,7 +38,8 @@ impl Meter {
         Ok(self.memory.check()?)
     }
 
-    /// Checks that so many samples could be counted and allocated, without counting them.
+    /// Checks that `samples` more would exceed neither the query's sample limit nor its memory,
+    /// without counting them.
     pub(crate) fn check_capacity(&self, samples: usize) -> Result<(), Error> {
         let used = self.counters.used.load(Ordering::Relaxed).saturating_add(samples);
         if used > self.limit {
@@ -53,7 +54,8 @@ impl Meter {
         &self.memory
     }
 
-    /// Counts labels as the samples that would take as much memory.
+    /// Counts `bytes` of labels towards the query's sample limit, as the number of samples that
+    /// would take as much memory.
     pub(crate) fn take_bytes(&self, bytes: usize) -> Result<(), Error> {
         self.take(bytes / POINT_BYTES)
     }

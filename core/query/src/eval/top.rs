@@ -23,7 +23,7 @@ pub(crate) struct Top {
     present: Vec<Candidate>,
 }
 
-/// A value that may be among those that are kept.
+/// The value of one series at one step, which `topk` or `bottomk` may keep.
 struct Candidate {
     value: f64,
     /// The position of the series in its group, which is sorted by labels.
@@ -95,7 +95,8 @@ impl Operator for Top {
     }
 }
 
-/// Orders values by which is kept first. NaN comes last.
+/// Compares two values so that the one that `topk` or `bottomk` prefers comes first. NaN comes
+/// last.
 pub(crate) fn order(kept_first: KeptFirst, a: f64, b: f64) -> Ordering {
     let by_value = match kept_first {
         KeptFirst::Highest => b.partial_cmp(&a),

@@ -9,7 +9,8 @@ use tributary_model::SPAN_WEIGHT;
 pub struct FineHistogram<'a> {
     /// The upper bounds of all buckets but the last.
     pub(super) bounds: &'a [f64],
-    /// The bucket to which the first of `units` belongs. All buckets outside of `units` are empty.
+    /// The index of the bucket whose weighted span count is `units[0]`. All buckets outside of
+    /// `units` are empty.
     pub(super) first: usize,
     pub(super) units: &'a [u64],
 }

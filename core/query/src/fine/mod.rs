@@ -25,9 +25,10 @@ pub(crate) type Pack = fn(&StepSums, usize) -> PackedSteps;
 #[derive(Debug, Default)]
 pub struct FineHistograms {
     pub series: Vec<HistogramSeries>,
-    /// The tenant's present bounds, which divide the buckets of the grid.
+    /// The bucket bounds that are currently configured for the tenant, in nanoseconds. They
+    /// subdivide the standard fine buckets, of which there are eight for each doubling.
     pub bounds_ns: Vec<u64>,
-    /// Whether the counts at these bounds are exact. They are estimates where data was counted with
+    /// Whether the counts at `bounds_ns` are exact. They are estimates where data was counted with
     /// other bounds.
     pub has_exact_bounds: bool,
     pub warnings: Vec<String>,
@@ -113,8 +114,9 @@ impl HistogramSeries {
         results
     }
 
-    /// Passes the buckets of each step that have spans to `take`, in ascending order. Each is an
-    /// index into [`bounds`](Self::bounds), with its spans in units of [`SPAN_WEIGHT`].
+    /// Calls `take` for each step with its non-empty buckets in ascending order. Each is an index
+    /// into [`bounds`](Self::bounds) with a weighted span count, in which one call counts as
+    /// [`SPAN_WEIGHT`].
     ///
     /// [`SPAN_WEIGHT`]: tributary_model::SPAN_WEIGHT
     pub fn each_step(&self, take: impl FnMut(&[(usize, u64)])) {
@@ -126,8 +128,9 @@ impl HistogramSeries {
         &self.bounds
     }
 
-    /// Computes a statistic of the sum of several series at each step. The series may be of tenants
-    /// with different bounds, so the sum has only the bounds that all have, which include the grid.
+    /// Computes a quantile or fraction of the sum of several series at each step. The series may be
+    /// of tenants with different bucket bounds, so the sum has only the bounds that all have. These
+    /// always include the standard fine buckets.
     pub(crate) fn statistic_of_sum(parts: &[Self], steps: usize, statistic: Statistic) -> Vec<f64> {
         let mut bounds = parts.first().map(|first| first.bounds.to_vec()).unwrap_or_default();
         for part in parts {

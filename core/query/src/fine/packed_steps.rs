@@ -4,18 +4,21 @@
 use tributary_model::SPAN_WEIGHT;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
-/// The encoded histograms of one series. Each step has its non-empty buckets, each as the distance
-/// from the previous one and its units, and then a zero.
+/// The compactly encoded histograms of one series, one for each step. A step lists its non-empty
+/// buckets, each as the distance from the previous one and its weighted span count, and ends with a
+/// zero.
 #[derive(Clone, Debug)]
 pub(crate) struct PackedSteps(Box<[u8]>);
 
 pub(super) struct PackedStepsWriter {
     bytes: Writer,
-    /// The lowest bucket that the current step may still get.
+    /// The lowest bucket index that can still be written in the current step. Indexes are encoded
+    /// as distances from it.
     next: usize,
 }
 
-/// The number of buckets that are tested for spans at once, with one bit for each.
+/// The number of buckets that the writer checks for emptiness at once, with one bit of a mask for
+/// each.
 const STRIDE: usize = u64::BITS as usize;
 const WEIGHT_BITS: u32 = SPAN_WEIGHT.trailing_zeros();
 
@@ -35,8 +38,8 @@ impl PackedStepsWriter {
         steps + 2 * buckets
     }
 
-    /// Writes all buckets of the next step. `first` is the bucket to which the first of `units`
-    /// belongs.
+    /// Writes all buckets of the next step. `units` are the weighted span counts of consecutive
+    /// buckets, beginning with the bucket at index `first`.
     pub(super) fn add_step(&mut self, first: usize, units: &[u64]) {
         for (start, units) in (first..).step_by(STRIDE).zip(units.chunks(STRIDE)) {
             // Whether a bucket has spans cannot be predicted, so this loop does not branch on it.
@@ -74,8 +77,8 @@ impl PackedStepsWriter {
 }
 
 impl PackedSteps {
-    /// Passes the buckets of each step that have spans to `take`, in ascending order, each with its
-    /// units.
+    /// Calls `take` for each step with its non-empty buckets in ascending order, each as its index
+    /// and its weighted span count.
     pub(super) fn each_step(&self, mut take: impl FnMut(&[(usize, u64)])) {
         let mut r = Reader::new(&self.0);
         let mut buckets = Vec::new();

@@ -16,14 +16,15 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 use super::FineHistogram;
 use super::packed_steps::{PackedSteps, PackedStepsWriter};
 
-/// The number of neighbouring buckets that are allocated together.
+/// The number of neighbouring buckets in one page. The dense form of the sums allocates its memory
+/// page by page.
 const PAGE: usize = 16;
 /// The most pages that encoded sums may have. It is more than any layout needs.
 const MAX_PAGES: usize = 2 * Layout::MAX_BOUNDS / PAGE;
-/// The average number of listed buckets per step above which the sums move to pages. Sorting that
-/// many takes as long as adding up the pages of one step.
+/// The average number of entries per step above which the sums change from the sparse list to dense
+/// pages. Sorting that many takes as long as adding up the pages of one step.
 const LISTED_PER_STEP: usize = 6;
-/// The capacity with which a list begins, unless there are fewer steps.
+/// The initial capacity of the sparse list of sums, unless the query has fewer steps than this.
 const FIRST_LISTED: usize = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,13 +32,15 @@ pub(crate) struct StepSums {
     /// The sparse form of the sums: additions as (step, bucket, units), in any order. It is empty
     /// once there are pages.
     listed: Vec<(u32, u16, u64)>,
-    /// The dense form of the sums, in pages of neighbouring buckets. A page has a row of
-    /// differences for each step and one more, or no rows if its buckets are empty.
+    /// The dense form of the sums, in pages of neighbouring buckets. A page has a row for each
+    /// step, with the differences from the previous step, and one row after the last. It has no
+    /// rows if its buckets are empty.
     pages: Vec<Vec<[u64; PAGE]>>,
 }
 
 impl StepSums {
-    /// Adds the units of buckets to each step in `to`. `steps` is the total number of steps.
+    /// Adds `buckets`, each an index with its weighted span count, to each step in `to`. `steps` is
+    /// the total number of steps.
     #[inline(never)]
     pub(crate) fn add_buckets(&mut self, buckets: &[(u16, u64)], to: Range<usize>, steps: usize) {
         let is_few = self.listed.len() + buckets.len() <= LISTED_PER_STEP * steps;
@@ -69,7 +72,8 @@ impl StepSums {
         }
     }
 
-    /// Returns these sums with all of them in pages.
+    /// Returns these sums in their dense form (pages), converting a copy if they are still a sparse
+    /// list.
     fn paged(&self, steps: usize) -> Cow<'_, Self> {
         let mut paged = Cow::Borrowed(self);
         if !self.listed.is_empty() {
@@ -133,12 +137,14 @@ impl StepSums {
         self.listed.len() + pages * PAGE * steps
     }
 
-    /// The memory that [`packed`](Self::packed) usually needs at most.
+    /// Estimates how many bytes the result of [`packed`](Self::packed) takes. It usually takes no
+    /// more.
     pub(crate) fn packed_bytes(&self, steps: usize) -> usize {
         PackedStepsWriter::usual_bytes(steps, self.max_filled(steps))
     }
 
-    /// Packs the buckets of all steps into the first one.
+    /// Adds up the buckets of all steps, and encodes the total as the first step. The other steps
+    /// are empty.
     pub(crate) fn packed_total(&self, steps: usize) -> PackedSteps {
         let listed_end = self.listed.iter().map(|(_, bucket, _)| usize::from(*bucket) + 1).max();
         let mut total = vec![0u64; listed_end.unwrap_or(self.pages.len() * PAGE)];
@@ -163,7 +169,8 @@ impl StepSums {
         packed.finish()
     }
 
-    /// Passes the buckets of each step to `take`, with the index of the first one.
+    /// Calls `take` for each step with the index of the first allocated bucket, and the weighted
+    /// span counts of the buckets from there on. It reads only the dense form.
     fn each_step(&self, steps: usize, mut take: impl FnMut(usize, &[u64])) {
         let first = self.pages.iter().take_while(|rows| rows.is_empty()).count();
         let mut running = vec![[0u64; PAGE]; self.pages.len() - first];

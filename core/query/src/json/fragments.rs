@@ -120,7 +120,8 @@ fn text(prefix: &'static str) -> Fragment {
     Fragment { prefix, content: Content::Nothing }
 }
 
-/// The start of the object of the series at this index in the result.
+/// Returns the fragment that opens the JSON object of a series, with its labels. `index` is the
+/// position of the series in the result.
 fn labels_fragment(index: usize, labels: Labels) -> Fragment {
     let prefix = if index == 0 { r#"{"metric":"# } else { r#",{"metric":"# };
     Fragment { prefix, content: Content::Labels(labels) }

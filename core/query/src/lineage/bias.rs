@@ -9,8 +9,8 @@ pub(super) enum Bias {
     /// The value is right for the series that are there, as a ratio or a quantile is.
     #[default]
     None,
-    /// The value may be too low, as a sum is. `reach` is how far back its data reaches: the
-    /// shorter that is, the larger the share that is missing.
+    /// The value may be too low, as a sum over incomplete data is. `reach` is how far back in time
+    /// the value's data goes: the shorter that is, the larger the share that is missing.
     Low {
         reach: Millis,
     },
@@ -39,8 +39,8 @@ impl Bias {
         }
     }
 
-    /// Returns the bias of a quotient. Two sums over the same period lack the same series, so their
-    /// quotient has none.
+    /// Returns the bias of the quotient `self / other`. Two sums over the same period lack the same
+    /// series, so their quotient has no bias.
     pub(super) fn divided_by(self, other: Bias) -> Bias {
         match (self, other) {
             (Bias::Low { .. }, Bias::Low { .. }) if self == other => Bias::None,

@@ -29,7 +29,8 @@ use crate::steps::Steps;
 const MAX_SOURCES: usize = 256;
 /// The functions whose result rises with their argument.
 const RISING: [&str; 7] = ["ceil", "floor", "exp", "sqrt", "ln", "log2", "log10"];
-/// The labels that usually say where a series comes from.
+/// The labels that usually say where a series comes from. Two sums that select different values of
+/// them can lack different data.
 const ORIGINS: [&str; 9] = [
     "region",
     "zone",
@@ -54,7 +55,8 @@ pub struct Source {
     pub matchers: Vec<Matcher>,
     /// Whether a result can appear merely because data of this source is missing.
     pub can_mislead: bool,
-    /// The labels whose values a result shares with all series that it is made of.
+    /// The labels that the query preserves: a result has the same values of them as all the series
+    /// of this source from which it is computed.
     shared: Grouping,
 }
 
@@ -62,7 +64,8 @@ pub struct Source {
 /// write them.
 type Recorded<'a> = &'a mut dyn FnMut(&[Matcher]) -> Option<Lineage>;
 
-/// An item on the stack of the program.
+/// What is known about an operand on the stack while a plan is run with lineages in the place of
+/// series.
 #[derive(Default)]
 struct Operand {
     lineage: Lineage,
@@ -71,7 +74,8 @@ struct Operand {
 }
 
 impl Source {
-    /// The labels of a result that the series from which it is made have too.
+    /// Returns those labels of a query's result that it shares with all the series of this source
+    /// from which it is computed.
     pub fn shared_labels<'a>(
         &'a self,
         result: &'a Labels,
@@ -370,8 +374,9 @@ fn bias_of_comparison(op: Comparison, left: &Operand, right: &Operand) -> Bias {
     }
 }
 
-/// The biases of two operands. Two sums lack the same series only if they select the same origins,
-/// and the same values of the labels that `tells_apart` adds.
+/// Returns the biases of the two operands of a binary operation. The biases of two sums can cancel
+/// out only if both lack the same series. So both count as unknown if their matchers differ on a
+/// label in `ORIGINS`, or on one for which `tells_apart` is true.
 fn biases(left: &Lineage, right: &Lineage, tells_apart: impl Fn(&str) -> bool) -> [Bias; 2] {
     let origins = |lineage: &Lineage| {
         lineage

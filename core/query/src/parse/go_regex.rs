@@ -57,7 +57,7 @@ impl<'a> Translation<'a> {
         Some(self.out)
     }
 
-    /// Translates what follows an opening square bracket.
+    /// Translates a character class such as `[a-z]`, whose opening bracket has already been read.
     fn class(&mut self) -> Option<()> {
         let opening = if self.skip("^") { "[^" } else { "[" };
         self.out.push_str(opening);
@@ -80,7 +80,8 @@ impl<'a> Translation<'a> {
         }
     }
 
-    /// Translates a class such as `\d` or `\pL`, and returns whether there is one.
+    /// Translates an escaped class such as `\d` or `\pL` if one comes next in the pattern, and
+    /// returns whether one did.
     fn escaped_class(&mut self) -> Option<bool> {
         let [b'\\', letter, ..] = *self.rest.as_bytes() else { return Some(false) };
         let is_negated = letter.is_ascii_uppercase();

@@ -79,7 +79,8 @@ struct Guard<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Bracket {
     Matchers,
-    /// The arguments of `label_replace`, with the number of those that have ended.
+    /// The parentheses of a call of `label_replace`, with the number of its arguments that have
+    /// been read completely.
     LabelReplace(usize),
     Other,
 }

@@ -14,14 +14,17 @@ use tributary_store::{MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};
 use super::go_regex::from_go;
 use crate::error::Error;
 
-/// The number of classes that one class of many code points counts as if case is ignored.
+/// How many times a large character class counts towards the limit on classes in a case-insensitive
+/// pattern. Compiling it looks up the cases of each of its code points.
 const CASE_FOLDING_FACTOR: usize = 32;
-/// The most code points in a range, such as `a-z`, that is too cheap to count as a class.
+/// The most code points that a range, such as `a-z`, may have without counting towards the limit on
+/// character classes. Such a range is cheap to compile.
 const NARROW_RANGE: u32 = 256;
 /// The size in bytes of the two automaton states that a capture group adds.
 const GROUP_BYTES: usize = 64;
 
-/// The budget that the regular expressions of one request have used so far.
+/// The resources that the regular expressions of one request have used so far, for checking them
+/// against the limits.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RegexBudget {
     regexes: usize,
@@ -31,17 +34,18 @@ pub struct RegexBudget {
 }
 
 impl RegexBudget {
-    /// Counts the pattern of a matcher, and compiles it with our own size limit, which is a tenth
-    /// of the PromQL parser's.
+    /// Charges the pattern of a label matcher to the budget, and fails if a limit is exceeded. It
+    /// compiles the pattern with our own size limit, which is a tenth of the PromQL parser's.
     pub(crate) fn add(&mut self, label: &str, pattern: &str) -> Result<(), Error> {
         self.add_classes(pattern)?;
         self.bytes += Matcher::new(label, MatchOp::Regex, pattern)?.regex_bytes();
         Ok(Limit::REGEX_BYTES.check(self.bytes)?)
     }
 
-    /// Counts a pattern in Go's dialect whose capture groups are used, and returns its translation.
-    /// A search notes the position of each group in each state. The caller compiles it again, and
-    /// reports its errors.
+    /// Charges a pattern whose capture groups are used to the budget, and returns its translation
+    /// from Go's dialect into Rust's. Its memory is charged again for each group, since a search
+    /// stores the position of each group in each state. The caller compiles the pattern again, and
+    /// reports its syntax errors.
     pub fn add_capturing(&mut self, pattern: &str) -> Result<String, Error> {
         let pattern = from_go(pattern);
         let groups = self.add_classes(&pattern)?;
@@ -70,7 +74,7 @@ impl RegexBudget {
 #[derive(Default)]
 struct ClassCounter {
     classes: usize,
-    /// The number of `classes` whose cases are looked up if case is ignored.
+    /// How many of the `classes` need case folding if the pattern is case-insensitive.
     foldable: usize,
     /// Whether any part of the pattern ignores case.
     ignores_case: bool,

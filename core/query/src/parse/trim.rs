@@ -13,7 +13,8 @@ pub(crate) const TRIM_UPPER: TokenId = TokenId::MAX;
 /// The token id that stands for `>/` in a syntax tree.
 pub(crate) const TRIM_LOWER: TokenId = TokenId::MAX - 1;
 
-/// For each `<` and `>` that the parser gets, whether a slash followed it.
+/// For each `<` and `>` in the text that the parser gets, whether it was the trim operator `</` or
+/// `>/` in the original query.
 #[derive(Debug, Default)]
 pub(super) struct TrimOperators(Vec<bool>);
 

@@ -45,7 +45,8 @@ struct Compiler {
     sorts: bool,
 }
 
-/// An item of the explicit stack.
+/// A pending task of the compiler, which walks the syntax tree with an explicit stack instead of
+/// recursion.
 enum Task<'a> {
     /// Compile an expression.
     Visit(&'a Expr),

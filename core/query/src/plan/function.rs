@@ -192,8 +192,8 @@ fn clock_field(seconds: f64, unit: i64, units: i64) -> f64 {
 /// The length in seconds of the 400 years after which the calendar repeats, with its weekdays.
 const CYCLE_SECONDS: i64 = 146_097 * 86_400;
 
-/// The date in UTC, moved by whole cycles into the 400 years from 1970 on: a sample can have any
-/// value, but [`Date`] ends with the year 9999.
+/// Converts Unix seconds to a date in UTC, moved by whole 400-year calendar cycles into the 400
+/// years from 1970 on. A sample can have any value, but [`Date`] ends with the year 9999.
 fn date(seconds: f64) -> Date {
     let in_cycle = Duration::seconds((seconds as i64).rem_euclid(CYCLE_SECONDS));
     (OffsetDateTime::UNIX_EPOCH + in_cycle).date()

@@ -48,7 +48,8 @@ pub(crate) struct Plan {
     /// The sort order of an instant query's result: by group, and within each group by value.
     /// `None` sorts by labels.
     pub(crate) sorted_by: Option<(KeptFirst, Grouping)>,
-    /// Whether the query sorts anything.
+    /// Whether the query calls `sort` or `sort_desc`. A range query is then told that this has no
+    /// effect.
     pub(crate) sorts: bool,
 }
 

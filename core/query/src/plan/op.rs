@@ -41,7 +41,8 @@ pub(crate) enum Op {
     },
     /// Pops a vector and a scalar, and pushes that quantile of each group.
     Quantile(Grouping),
-    /// Counts the series of each group with the same value, which becomes a label.
+    /// `count_values`: counts the series in each group that have the same value, and puts that
+    /// value into `label`.
     CountValues {
         label: String,
         grouping: Grouping,
@@ -51,7 +52,8 @@ pub(crate) enum Op {
         is_root: bool,
         grouping: Grouping,
     },
-    /// Replaces each value by 1, and keeps the names.
+    /// Replaces each value of a vector by 1, and keeps the labels. It is the last step of the
+    /// aggregation `group`.
     Ones,
     /// Applies a function to each value of a vector.
     Map(ValueFunction),
@@ -73,8 +75,8 @@ pub(crate) enum Op {
     Relabel(Relabel),
     /// Pops the buckets and the quantile, and pushes the quantile's value.
     HistogramQuantile,
-    /// Pops the buckets, the upper and the lower value, and pushes the fraction of observations
-    /// between them.
+    /// Pops the buckets, the upper bound and the lower bound, and pushes the fraction of
+    /// observations between the two bounds.
     HistogramFraction,
 }
 

@@ -7,8 +7,8 @@ use super::operators::{arithmetic_or_comparison, grouping, top, without_parens};
 use crate::source::Grouping;
 
 /// Returns the order of an expression's result if `sort`, `sort_desc`, `topk` or `bottomk`
-/// determines it. That includes the case that each value is then changed in a way that keeps the
-/// order or reverses it.
+/// determines it. It looks through operations around them that keep or reverse the order, as in
+/// `-round(sort(x))`.
 pub(super) fn sorted_by(mut expr: &Expr) -> Option<(KeptFirst, Grouping)> {
     let mut is_reversed = false;
     let (first, grouping) = loop {

@@ -16,20 +16,21 @@ use crate::source::{AggregateOp, Aggregation, Grouping};
 /// one, the source returns all series.
 const MAX_TOP_K: f64 = 1000.0;
 
-/// A rule that may move the last operations of a program into the scan among them. It then returns
-/// the number of operations in front of them, and the scan.
+/// A rewrite rule that fuses the last operations of a program into the scan that is among them. If
+/// it applies, it returns the number of operations in front of the fused ones, and that scan.
 type Fusion = fn(&[Op], &mut [Scan]) -> Option<(usize, ScanId)>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Optimization {
-    /// The source computes the function of each series where its samples are.
+    /// The source applies the function of a scan to each series on the core that stores its samples
+    /// (pushdown).
     PushFunction,
     /// The source also applies an aggregation that stands directly around the function of a scan.
     PushAggregation,
     /// The source computes the quantile or fraction of each fine histogram, and returns no
     /// histograms.
     PushStatistic,
-    /// The source drops the outputs that `topk` or `bottomk` would not keep.
+    /// The source drops the result series that `topk` or `bottomk` would not keep.
     PushTopK,
     /// Equal scans are read once.
     ShareScans,
@@ -81,8 +82,8 @@ impl Plan {
         }
     }
 
-    /// Rebuilds the program one operation at a time, and lets `rule` move the last operations into
-    /// a scan after each.
+    /// Applies a fusion rule at each position of the program, from left to right. Where it applies,
+    /// the fused operations are replaced by their scan.
     fn fuse(&mut self, rule: Fusion) {
         for op in std::mem::take(&mut self.program) {
             self.program.push(op);
@@ -136,8 +137,8 @@ fn keeps_histograms(Aggregation { op, grouping }: &Aggregation) -> bool {
     matches!(op, AggregateOp::Sum | AggregateOp::Avg) && grouping.keeps("le")
 }
 
-/// Splits off the last operand if it is a number, or the product or quotient of two, as in
-/// `$percentile / 100`. NaN does not count.
+/// Evaluates the last operand of a program if it is a number, or the product or quotient of two, as
+/// in `$percentile / 100`. Returns the operations in front of it and its value, unless that is NaN.
 fn last_constant(program: &[Op]) -> Option<(&[Op], f64)> {
     let (before, value) = match program {
         [before @ .., Op::Number(value)] => (before, *value),
@@ -151,8 +152,9 @@ fn last_constant(program: &[Op]) -> Option<(&[Op], f64)> {
     (!value.is_nan()).then_some((before, value))
 }
 
-/// Marks the scans of counters whose values at two times the query subtracts. Such a difference
-/// lacks the series that have ended in between, so the source has to warn about them.
+/// Marks the scans of counters for which the query subtracts the values at two times, as in `x - x
+/// offset 1h`. Such a difference lacks the series that have ended in between, so the source has to
+/// warn about them.
 fn counter_differences(plan: &mut Plan) {
     use RangeFunction::{Delta, Derivative, Increase, InstantDelta, InstantRate, Rate};
 
@@ -178,8 +180,8 @@ fn counter_differences(plan: &mut Plan) {
 }
 
 /// Returns the `@` time and the offset of another scan that reads counters at a different time than
-/// the scan at `position`. Of the scans with one selector, only the last gets a result, since they
-/// would all count the same series.
+/// the scan at `position`. If several scans have the same selector, it returns `None` for all but
+/// the last, since they would all count the same series.
 fn time_to_compare(scans: &[Scan], position: usize) -> Option<(Option<Timestamp>, Millis)> {
     let scan = &scans[position];
     let is_other = |other: &&Scan| {

@@ -33,7 +33,8 @@ pub(crate) struct Scan {
     /// The quantile or fraction that the scan computes from histograms. It is exact where they have
     /// fine buckets.
     pub(crate) statistic: Option<Statistic>,
-    /// The `@` and the offset of another scan of counters, if the query takes their difference.
+    /// The `@` time and the offset of another scan of counters, if the query takes the difference
+    /// of the two, as in `x - x offset 1h`.
     pub(crate) compared_with: Option<(Option<Timestamp>, Millis)>,
     pub(crate) options: ScanOptions,
 }
@@ -53,8 +54,9 @@ impl Scan {
         self.at.map_or(steps, Steps::instant)
     }
 
-    /// The times at which the subquery is evaluated: multiples of its step. Its ranges may be moved
-    /// back to `held_at`.
+    /// Returns the times at which the scan's subquery is evaluated, which are multiples of `step`.
+    /// They begin early enough for ranges that are moved back to `held_at`, up to which the data is
+    /// complete.
     pub(crate) fn substeps(&self, steps: Steps, step: Millis, held_at: Option<Timestamp>) -> Steps {
         let steps = self.steps(steps);
         let after =

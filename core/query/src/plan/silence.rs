@@ -9,7 +9,8 @@ use tributary_time::Millis;
 use super::{Arithmetic, BinaryOp, Comparison, Op, Plan, RangeFunction, Scan, SetOp};
 use crate::source::{AggregateOp, Aggregation, Grouping};
 
-/// How a query uses the result of an operation, as far as it matters for silent series.
+/// How a query uses the result of an operation. This decides whether a series that gets no more
+/// spans ends after an hour, or goes on with a rate of 0.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Use {
     Other,
@@ -79,8 +80,9 @@ fn is_present_rate(program: &[Op], scans: &[Scan]) -> bool {
     scans[id.0].is_rate() && scans[id.0].offset == Millis::ZERO
 }
 
-/// True for a sum whose groups outlive their series. That excludes sums by a label whose values
-/// come and go, such as the span name or version, which end as their series do.
+/// Whether an aggregation is a sum that should go on with 0 after its series have ended. A sum by a
+/// label whose values come and go, such as the span name or version, is not: it ends when its
+/// series do.
 fn is_lasting_sum(Aggregation { op, grouping }: &Aggregation) -> bool {
     *op == AggregateOp::Sum
         && matches!(grouping, Grouping::By(_))

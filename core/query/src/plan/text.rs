@@ -19,7 +19,8 @@ use crate::source::{Aggregation, Grouping};
 pub struct PlanStep {
     pub depth: usize,
     pub text: String,
-    /// The number of a scan, which its read in the report has too.
+    /// If the step reads data, the number of its scan. The matching entry in the query report's
+    /// `reads` has the same `scan`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scan: Option<usize>,
 }

@@ -13,7 +13,7 @@ use tributary_store::ReadCounters;
 use super::phase::PhaseTimes;
 use super::{CoreReport, Counts, Phase, QueryReport, ReadReport, abbreviated, seconds};
 
-/// The most reads that a report lists. It keeps the slowest.
+/// The most reads of selectors that a query's report lists. It keeps the slowest.
 pub(super) const MAX_READS: usize = 10;
 /// The maximum length of a selector, a reason or a label in a report, in bytes.
 const MAX_TEXT_BYTES: usize = 300;
@@ -29,18 +29,21 @@ pub(super) struct Collector {
     running: BTreeMap<ReadId, RunningRead>,
     /// The slowest of the reads that have ended, beginning with the slowest.
     slowest: Vec<ReadReport>,
-    /// The sums of the reads that have ended.
+    /// The amount of data that the finished reads have read together.
     counts: Counts,
 }
 
-/// A read whose span is open. It takes the fields of that span, and of the spans and events in it.
+/// The read of a selector that is in progress. It collects the fields of its `tracing` span, and of
+/// the spans and events inside that.
 pub(super) struct RunningRead {
     began: Instant,
     phases: PhaseTimes,
     /// The counters to which this core's shards add what they read.
     pub(super) counters: Arc<ReadCounters>,
     label_sets: u64,
-    /// A reason that replaces the planner's, because the planner does not get the user's request.
+    /// A reason for reading label sets instead of aggregates, which the report shows in place of
+    /// the planner's. It is set when the request was rewritten before planning, so that the
+    /// planner's reason would not be about the user's query.
     overriding_reason: Option<String>,
     /// The part of the read's report that is recorded directly: its texts, and the work of other
     /// cores.

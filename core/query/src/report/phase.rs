@@ -9,7 +9,8 @@ use ts_rs::TS;
 
 use super::seconds;
 
-/// A kind of work or waiting. Its spans have its name.
+/// A phase of a query's execution: a kind of work or waiting whose time is measured. The spans that
+/// trace a phase are named after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, TS)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -17,7 +18,8 @@ pub enum Phase {
     WaitForSlot,
     WaitForMemory,
     Parse,
-    /// Reading the data of selectors. The next five phases are its parts.
+    /// Reading the data of selectors. It consists of the phases `open`, `find`, `read`,
+    /// `read_from_core` and `merge`.
     Select,
     Open,
     Find,
@@ -26,7 +28,8 @@ pub enum Phase {
     Merge,
     Evaluate,
     Sort,
-    /// The shards search for the series of a delete, and replicate it.
+    /// For a request to delete series: the shards find the matching series and replicate the
+    /// deletion.
     Delete,
     Encode,
     Send,
@@ -61,7 +64,8 @@ pub(super) struct PhaseTimes(BTreeMap<Phase, Stopwatch>);
 
 struct Stopwatch {
     open_spans: usize,
-    /// When the number of open spans last rose from zero.
+    /// When the phase last became active, that is, when its number of open `tracing` spans rose
+    /// from zero.
     started: Instant,
     before: Duration,
 }

@@ -18,7 +18,7 @@ pub struct QueryReport {
     pub counts: Counts,
     /// The slowest reads, beginning with the slowest.
     pub reads: Vec<ReadReport>,
-    /// The number of further reads.
+    /// The number of reads that are omitted from `reads`, which lists only the slowest.
     pub omitted_reads: usize,
 }
 
@@ -37,17 +37,18 @@ pub struct ReadReport {
     /// "operation sums and label sets".
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// Why label sets were read.
+    /// Why the span metrics were read from individual label sets instead of from aggregates alone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The label that the query needs and the aggregates lack, if that is the reason.
+    /// The label that the query needs and the aggregates lack, if that is why label sets were read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
     pub seconds: f64,
-    /// These phases run in several tasks, so they may overlap.
+    /// The seconds that the read spent in each phase. The phases run concurrently, so their times
+    /// may overlap.
     pub phases: BTreeMap<Phase, f64>,
     pub counts: Counts,
-    /// The parts that other cores have read. They are included in `counts`.
+    /// The parts of this read that other cores performed. They are included in `counts`.
     pub other_cores: Vec<CoreReport>,
 }
 

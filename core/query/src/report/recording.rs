@@ -60,8 +60,8 @@ pub fn current_report() -> QueryReport {
     current_owner().map(|owner| owner.collector.lock().report(Instant::now())).unwrap_or_default()
 }
 
-/// Returns the counters to which the store's views add for the running read. A report takes their
-/// values when it is made, so it includes the rows of a read that never ends.
+/// Returns the counters of the selector that is being read, to which the store adds what it reads.
+/// A report takes their values when it is made, so it includes the rows of a read that never ends.
 pub(crate) fn current_counters() -> Option<Arc<ReadCounters>> {
     let owner = current_owner()?;
     owner.collector.lock().read(owner.read).map(|read| read.counters.clone())

@@ -18,8 +18,8 @@ use ts_rs::TS;
 
 use super::{QueryReport, Recording, abbreviated};
 
-/// The most slow queries that are kept in memory for one tenant. The oldest are evicted. Clients
-/// and rules each have this limit, and the three below.
+/// The most slow queries that are kept in memory for one tenant. The oldest are evicted. This limit
+/// and the next three apply separately to the queries of clients and to those of rules.
 pub(super) const KEPT_OF_TENANT: usize = 20;
 /// The most slow queries that are kept in memory for all tenants together.
 pub(super) const KEPT: usize = 500;
@@ -28,7 +28,7 @@ pub(super) const KEPT: usize = 500;
 pub(super) const LINES_OF_TENANT: usize = 10;
 /// The most log lines for all tenants together in each [`LOG_INTERVAL`].
 pub(super) const LINES: usize = 100;
-/// The interval in which the number of log lines is limited.
+/// The interval to which the rate limits on log lines about slow queries apply.
 pub(super) const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// How long the queries of a tenant without a tenant file are listed. The tenant registry does not
 /// show that such a tenant was deleted, so its name may be reused only after this time.
@@ -38,7 +38,7 @@ const MAX_QUERY_BYTES: usize = 2_000;
 /// The maximum length of a slow query's origin, in bytes.
 const MAX_ORIGIN_BYTES: usize = 300;
 
-/// The slow queries of one core. Clones share them. The default considers no query slow.
+/// The log of one core's recent slow queries. Clones share it. The default considers no query slow.
 #[derive(Clone, Default)]
 pub struct SlowQueries {
     threshold: Option<Duration>,
@@ -46,7 +46,7 @@ pub struct SlowQueries {
     state: Arc<Mutex<State>>,
 }
 
-/// What was asked, and by whom.
+/// A query's text, time range and origin.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, TS)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -55,9 +55,11 @@ pub struct QueryDescription {
     #[serde(skip)]
     #[ts(skip)]
     pub requester: Requester,
-    /// The path of the request, or the work of the evaluator, such as a rule group.
+    /// Where the query came from: the path of the HTTP request, or the background task that ran it,
+    /// such as a rule group.
     pub origin: String,
-    /// The PromQL, or what else selects the data. It may be empty.
+    /// The PromQL expression, or whatever else selects the data in a request without one. It may be
+    /// empty.
     pub query: String,
     #[serde(rename = "startMs", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<i64>"))]

@@ -38,7 +38,8 @@ use crate::status::EdgeReport;
 const NO_QUORUM: &str = "this core cannot reach a quorum of the cores";
 /// How long a new edge waits for its entry in the cluster metadata. Then it tries another core.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time for which a `Watch` waits for a change.
+/// How long an edge's `Watch` request, a long poll, waits for a change of the tenant registry or
+/// the membership.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often a `Watch` looks whether the edge was removed, the membership has changed, or this core
 /// stops.
@@ -380,7 +381,8 @@ impl<'a> EdgeService<'a> {
         self.cluster.shard(number).map_err(|error| EdgeRejection::Rejected(error.to_string()))
     }
 
-    /// Checks that this core takes the messages of an edge.
+    /// Checks that an edge belongs to this cluster and has not been removed, before its messages
+    /// are proposed. Adds the edge to the cluster metadata if it is missing there.
     async fn admit(&self, cluster: &[u8], edge: EdgeId) -> Answered<()> {
         self.check_cluster(cluster)?;
         // An edge would drop a batch that is rejected.

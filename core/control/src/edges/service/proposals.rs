@@ -61,8 +61,9 @@ impl EdgeService<'_> {
         Ok(ResponseKind::ProposeBundle(BundleResponse { answers: responses }))
     }
 
-    /// Proposes the messages of a bundle to their shards concurrently. It gives up on shards that
-    /// take much longer than most, since the edge waits for all of them.
+    /// Proposes the messages that an edge has sent in one request to their shards, concurrently.
+    /// Once half of the shards have responded, the others get only a short timeout, since the edge
+    /// waits for the whole response.
     async fn propose_to_each(
         &self,
         shards: &[u32],

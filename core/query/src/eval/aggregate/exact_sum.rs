@@ -13,15 +13,17 @@ const HAS_LOW: u8 = 1;
 /// The flag in the first byte of an encoded sum which says that `rest` follows.
 const HAS_REST: u8 = 2;
 
-/// A sum of floats without rounding errors. Its exact value is `high + low + rest`. The two floats
-/// have 106 bits, which mostly suffice.
+/// A sum of floats without rounding errors. Its exact value is `high + low + rest`. `high` and
+/// `low` together have 106 bits of precision, so `rest` is rarely needed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ExactSum {
-    /// The rounded sum. If it is infinite or NaN, so was a term, and the other parts do not matter.
+    /// The rounded sum. It is infinite or NaN only if a term was, and the other fields then do not
+    /// matter.
     high: f64,
     /// The rounding errors of `high`.
     low: f64,
-    /// The terms that the two floats could not take without rounding or overflowing.
+    /// The sum of the terms that could not be added to `high` and `low` without rounding or
+    /// overflowing.
     rest: Option<Box<FixedPoint>>,
 }
 

@@ -3,7 +3,7 @@
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
 const DIGIT_BITS: usize = 32;
-/// The power of two that is the unit of the fixed-point number. It is the least positive float.
+/// The exponent of the fixed-point number's lowest bit: 2^-1074 is the smallest positive float.
 const UNIT_EXPONENT: i32 = -1074;
 /// The number of digits, enough for the greatest float, which has 2,098 bits in fixed point.
 const DIGITS: usize = 66;
@@ -72,7 +72,8 @@ impl FixedPoint {
         Ok(())
     }
 
-    /// The digits of this number times `sign` after all carries, and whether that is negative.
+    /// Multiplies this number by `sign`, and propagates all carries. Returns the resulting digits,
+    /// and whether the product is negative.
     fn carried(&self, sign: i128) -> ([u32; CARRIED_DIGITS], bool) {
         let mut digits = [0; CARRIED_DIGITS];
         let mut carry = 0;

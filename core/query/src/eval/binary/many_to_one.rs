@@ -21,8 +21,9 @@ pub(crate) struct ManyToOne {
     /// Whether the side with many series is the left operand.
     many_is_left: bool,
     groups: Vec<MatchGroup>,
-    /// Whether the side with many series has any value, for each step. Without one, Prometheus does
-    /// not look at the other side. This is computed only if several series there may match.
+    /// For each step, whether the "many" side has any value. Without one, Prometheus does not check
+    /// the "one" side for duplicates. This is computed only if several series of the "one" side may
+    /// match.
     many_has_value: Vec<bool>,
     out: Frame,
     meter: Meter,

@@ -12,7 +12,8 @@ pub(crate) struct Set {
     right: Frame,
     op: SetOp,
     groups: Vec<MatchGroup>,
-    /// For each step, whether the deciding side has a value in the current match group.
+    /// For each step, whether the operand that filters the other has a value in the current match
+    /// group. That is the right one for `and` and `unless`, and the left one for `or`.
     has_match: Vec<bool>,
 }
 

@@ -35,7 +35,7 @@ pub(crate) enum HistogramFunction {
 }
 
 struct Histogram {
-    /// The labels of its buckets, without `le`.
+    /// The labels of the histogram's bucket series, without `le`.
     labels: Labels,
     /// The upper bound of each classic bucket, ascending, with the index of its input row.
     rows: Vec<(f64, usize)>,

@@ -97,7 +97,8 @@ impl NativeRanges {
         }
     }
 
-    /// Computes the function of the floats in a range.
+    /// Applies the range function to the float samples in a range, and ignores its native
+    /// histograms.
     fn compute_floats(&mut self, window: SampleRange, step: usize) -> Option<f64> {
         let CellSeries { metric, times, cells, .. } = &self.current;
         let float = |at: usize| {

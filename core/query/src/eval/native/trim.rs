@@ -32,7 +32,8 @@ pub(super) fn trim(histogram: &NativeHistogram, kept: KeptSide, bound: f64) -> N
     if has_changed { trimmed } else { histogram.clone() }
 }
 
-/// The share of a bucket's observations that is kept, and the value that stands for them.
+/// Returns the share of a bucket's observations that remains after trimming at `bound`, and a
+/// representative value of them for estimating the histogram's sum.
 fn kept_part(
     mut bucket: HistogramBucket,
     histogram: &NativeHistogram,

@@ -11,7 +11,9 @@ use super::resets::Resets;
 use super::windows::SampleRange;
 use crate::plan::RangeFunction;
 
-/// An end of the range is near if it is less than this many average sample intervals away.
+/// The threshold for extrapolation, in average sample intervals. If the outermost sample is closer
+/// than this to its end of the range, the change is extrapolated to that end, and otherwise only by
+/// half an interval.
 const NEAR: f64 = 1.1;
 
 /// The part of a time range that its samples cover, computed from timestamps only. All lengths are

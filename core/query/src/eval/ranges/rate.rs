@@ -21,7 +21,8 @@ pub(crate) struct Rate {
     order: Vec<usize>,
     /// The time ranges of the current series. Series with the same timestamps share them.
     windows: Vec<Option<RangeCoverage>>,
-    /// Whether `windows` can be used for the next series.
+    /// Whether `windows` can be reused if the next series has the same timestamps. It cannot after
+    /// stale markers were removed.
     reusable: bool,
     kernel: Extrapolation,
     out: Columns,

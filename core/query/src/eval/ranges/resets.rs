@@ -1,7 +1,8 @@
 //! Counter resets, and the values that were lost by them.
 
-/// The number of lost values that are summed in advance. With these sums, a window over a series
-/// that resets at every other sample costs at most about two blocks of additions.
+/// The number of consecutive counter resets whose lost values are summed in advance, as one block.
+/// With these sums, a window over a series that resets at every other sample costs at most about
+/// two blocks of additions.
 const BLOCK: usize = 64;
 
 /// The counter resets of one series.
@@ -12,7 +13,7 @@ const BLOCK: usize = 64;
 pub(crate) struct Resets {
     /// The indexes of the samples that are less than the one before.
     at: Vec<usize>,
-    /// The value before each reset.
+    /// The counter's value before each reset, which the reset has lost.
     lost: Vec<f64>,
     blocks: Vec<f64>,
 }
@@ -43,7 +44,8 @@ impl Resets {
         known + self.at[known..].iter().take_while(|&&at| at <= sample).count()
     }
 
-    /// Adds the values lost by the resets `from..until`.
+    /// Returns `increase` plus the values that the counter had before each of the resets
+    /// `from..until`.
     pub(crate) fn add_lost(&self, mut increase: f64, from: usize, until: usize) -> f64 {
         let first_block = from.div_ceil(BLOCK);
         let last_block = until / BLOCK;

@@ -21,8 +21,8 @@ pub(crate) struct Samples {
 }
 
 /// Checks the series that a source returned, and sorts them by labels, so that results do not
-/// depend on the source's order. Of a span metric and stored samples with the same labels, the span
-/// metric remains.
+/// depend on the source's order. If a span metric and a series of stored samples have the same
+/// labels, only the span metric is kept.
 pub(crate) fn prepare(
     series: Vec<Series>,
     ignore_completeness: bool,

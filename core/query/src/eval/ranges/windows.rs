@@ -33,7 +33,8 @@ pub(crate) struct SelectorRanges {
     pub(crate) at: Option<Timestamp>,
     pub(crate) length: Millis,
     /// The retention cutoffs, before which series of deltas have a sample only for each minute or
-    /// hour. A range that lies between two such samples has the earlier one.
+    /// hour. A range that lies between two such samples gets the earlier one, instead of being
+    /// empty.
     pub(crate) cutoffs: RetentionCutoffs,
 }
 
@@ -88,7 +89,8 @@ impl SelectorRanges {
     }
 }
 
-/// The end of the last rollup up to a time, if the deltas of that time are rolled up.
+/// Rounds `time` down to the minute or hour if the deltas of that time are rolled up to minutes or
+/// hours. That is the end of the latest rollup. Returns `None` if they are not rolled up.
 pub(crate) fn rollup_before(cutoffs: RetentionCutoffs, time: Timestamp) -> Option<Timestamp> {
     let width = match cutoffs.tier(WindowEnd::at(time))? {
         Tier::Raw => return None,
