@@ -48,9 +48,11 @@ pub(crate) struct DiskReserve {
 /// a part of the reserve to the variants after it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Purpose {
-    /// Messages for the outbox, which stay for as long as the cores are down.
+    /// Appends of messages to the outbox. They may borrow the least, since they take space for as
+    /// long as the cores are down.
     Messages,
-    /// Cursors, purges and fingerprints. They may be many before they free anything.
+    /// Writes of the outbox's cursors and purges, and of the fingerprint log. Many of them may be
+    /// needed before any space is freed.
     Progress,
     /// The few small records without which an edge cannot start or free space.
     Recovery,
@@ -123,7 +125,9 @@ impl DiskReserve {
         }
     }
 
-    /// Fills the reserve, and decides whether the disk is full.
+    /// Grows the reserve file back to its full size, and decides whether the disk is full. It
+    /// counts as full unless a quarter of the reserve's size is free besides, or if a core has
+    /// declared it full.
     pub(crate) async fn restore(&self) {
         let Some(file) = &self.file else { return };
         let file = file.lock().await;

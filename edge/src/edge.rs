@@ -38,10 +38,12 @@ use crate::options::Options;
 use crate::sequencer::{RecoveredEdge, SenderChannels, Sequencer, SequencerInputs};
 use crate::totals::{MAX_WAITING, TotalsHandle};
 
-/// The random values of a new process, which the node generates.
+/// The random values with which an edge's process starts: its ids and its hash seed. The node
+/// generates them.
 #[derive(Clone, Copy, Debug)]
 pub struct BootIdentity {
-    /// The edge's id, unless its folder has one already.
+    /// The id that the edge takes at its first start. It is ignored if the edge's folder has an id
+    /// already.
     pub edge: EdgeId,
     pub boot: BootId,
     /// Seed of the edge's hash tables. Clients must not know it: they could cause collisions.

@@ -32,9 +32,10 @@ pub(crate) type KeepTraces = Box<dyn Fn(ExemplarTraces) -> BoxFuture<'static, ()
 #[derive(Debug, Default)]
 pub(crate) struct OpenExemplars {
     entries: Vec<OpenExemplar>,
-    /// The index in `entries`, by the owner of an exemplar and the end of its minute.
+    /// The index of each exemplar in `entries`, by the group that owns it and the end of its
+    /// minute.
     by_owner: HashMap<(GroupId, Timestamp), u32>,
-    /// A direct-mapped cache by the number of a group, which mostly saves the search in `by_owner`.
+    /// A direct-mapped cache, indexed by group number, which saves most look-ups in `by_owner`.
     cached: Vec<CachedExemplar>,
 }
 
@@ -57,13 +58,15 @@ struct OpenExemplar {
     exemplar: Exemplar,
     /// Index of the group's tenant in the group table.
     tenant_at: u32,
-    /// Whether a flush has taken a span of the owner in this minute.
+    /// Whether a flush has included a span of the owning group in this minute. The exemplar is sent
+    /// only after that, so that the core knows its group.
     is_flushed: bool,
     is_proposed: bool,
-    /// True if the exemplar is left out of the next proposal, which has no bytes left for it.
+    /// True if the exemplar is not sent with the next flush's exemplars, because these have used up
+    /// their share of the bytes.
     is_deferred: bool,
-    /// Whether users see the exemplar. The exemplars of calls only tell which service has an
-    /// address.
+    /// Whether the exemplar is shown to users. Exemplars of calls to dependencies are not: they
+    /// only serve to find out which service has an address.
     is_shown: bool,
 }
 
@@ -72,7 +75,7 @@ impl OpenExemplar {
         self.is_flushed && !self.is_proposed
     }
 
-    /// Whether the exemplar will be sent with the next proposal.
+    /// Whether the exemplar is among those that the next call of `propose` returns for sending.
     fn is_due(&self) -> bool {
         self.is_new() && !self.is_deferred
     }
@@ -83,16 +86,16 @@ impl OpenExemplar {
 const MAX_EXEMPLARS: usize = 50_000;
 /// The number of entries in [`OpenExemplars::cached`], which then takes 192 KiB.
 const CACHED_GROUPS: usize = 8192;
-/// The number of exemplars that a proposal may have whatever the size of the batches. It is enough
-/// for a small site.
+/// The number of exemplars that may always be sent after a flush, however small its batches are. It
+/// is enough for a small site.
 const MIN_PER_PROPOSAL: usize = 500;
-/// The bytes of batches that allow a proposal one more exemplar. An exemplar takes about 55 bytes,
-/// so exemplars add at most a quarter before compression.
+/// The number of bytes of flushed batches for which one more exemplar may be sent. An exemplar
+/// takes about 55 bytes, so exemplars add at most a quarter before compression.
 const BATCH_BYTES_PER_EXEMPLAR: usize = 220;
 
 impl OpenExemplars {
-    /// Adds the exemplars of a request's cells. Returns how many were left out because the limit is
-    /// reached.
+    /// Adds a request's exemplars, one for each cell of `deltas`, and keeps the slowest for each
+    /// group and minute. Returns how many were dropped because `MAX_EXEMPLARS` is reached.
     pub(crate) fn add(
         &mut self,
         deltas: &RequestDeltas,
@@ -153,20 +156,20 @@ impl OpenExemplars {
         }
     }
 
-    /// Notes that a flush takes the spans that have been added so far, except for those that end in
-    /// the time that stays open.
+    /// Marks the exemplars whose spans are in the flush that begins now, so that they can be sent
+    /// after it. These are all but the spans that end within `still_open`.
     pub(crate) fn begin_flush(&mut self, still_open: Range<Timestamp>) {
         for open in &mut self.entries {
             open.is_flushed |= !still_open.contains(&open.exemplar.end);
         }
     }
 
-    /// Defers the exemplars that exceed their share of `batch_bytes`, so that the next proposal
-    /// leaves them out. Returns how many are thereby dropped, because their minutes end by
-    /// `watermark`.
+    /// Limits the exemplars that are sent next to a share of `batch_bytes`, the size of the flushed
+    /// batches, and defers the rest. Returns how many are thereby dropped, because their minutes
+    /// end by `watermark`.
     ///
     /// Exemplars of those minutes have priority, and tenants are served round-robin. Within a
-    /// tenant, calls come before spans, and slow spans before fast ones.
+    /// tenant, calls to dependencies come before spans, and slow spans before fast ones.
     pub(crate) fn defer_excess(&mut self, batch_bytes: usize, watermark: Timestamp) -> u64 {
         let mut new: Vec<_> = self.entries.iter_mut().filter(|open| open.is_new()).collect();
         for open in &mut new {
@@ -206,8 +209,9 @@ impl OpenExemplars {
         traces
     }
 
-    /// Returns the encoded exemplars that are new since the last call, by shard. Removes the
-    /// minutes up to `watermark`.
+    /// Returns the encoded exemplars that are due to be sent, by shard: those that are new or were
+    /// replaced by slower ones since the last call. Then forgets the minutes that end by
+    /// `watermark`.
     pub(crate) fn propose(
         &mut self,
         watermark: Timestamp,
@@ -244,7 +248,8 @@ impl OpenExemplars {
     }
 }
 
-/// The group to which the exemplars of a group's spans belong.
+/// The group under which the exemplars of `group` are stored: its aggregate for calls to
+/// dependencies, and otherwise the group itself.
 fn owner_of(group: &Definition<'_>) -> GroupId {
     if let Some(aggregate) = group.aggregate
         && group.id.is_in_family(&Family::Dependencies)

@@ -48,7 +48,8 @@ impl FeedTracker {
         *self.state.lock() = Some(State::new(max_lag));
     }
 
-    /// Adds the groups that are new since the last call.
+    /// Adds the tenants and label values of the groups that are new since the last call to the
+    /// edge's feed.
     pub(crate) fn add_groups(&self, groups: &GroupTable) {
         let mut state = self.state.lock();
         let groups = groups.read();
@@ -105,7 +106,8 @@ impl FeedTracker {
         Some(FeedReport { encoded: state.feed.encode(), is_replacement, version: state.version })
     }
 
-    /// Notes that the cluster has stored a report.
+    /// Records that the cluster has stored this report of the feed. If it was a replacement and the
+    /// feed has not changed since, a new period begins with an empty feed.
     pub(crate) fn confirm(&self, report: &FeedReport) {
         let mut state = self.state.lock();
         let Some(state) = state.as_mut() else { return };

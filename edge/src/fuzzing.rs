@@ -28,8 +28,9 @@ pub fn record(bytes: &Bytes) -> Result<Vec<u8>, DecodeError> {
     Ok(record.encode())
 }
 
-/// Decodes a file of reported losses: unchanged, and with a matching hash, which no mutation would
-/// hit by chance. The reports that it has must stay the same when the edge saves them again.
+/// Fuzzes the file of loss reports. It decodes `bytes` as they are, and again with a valid hash
+/// appended, which no mutation would hit by chance. Checks that the decoded reports stay the same
+/// when they are saved and read again.
 pub fn loss_reports(bytes: &[u8]) {
     let with_hash = [bytes, &xxh3_64(bytes).to_le_bytes()].concat();
     for reports in [bytes, &with_hash].into_iter().filter_map(reported_losses::decode) {

@@ -34,7 +34,8 @@ impl KnownGroupsFile {
         Ok(())
     }
 
-    /// Saves the file while groups are added, and a last time when the edge stops.
+    /// Periodically saves the ids of the edge's groups to the file if they have changed, and a last
+    /// time when the edge stops.
     pub(crate) async fn run(self, shutdown: Shutdown) {
         let mut saved = None;
         let mut pause = MIN_PAUSE;

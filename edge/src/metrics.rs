@@ -191,7 +191,8 @@ pub(crate) struct RequestCounts {
     pub(crate) overflowed: u64,
     /// Spans that their tenant's span processing drops.
     pub(crate) left_out: u64,
-    /// Thresholds, sampling rates and values of sums that were ignored.
+    /// The number of sampling thresholds, sampling rates and values of configured sums that were
+    /// ignored, because they were malformed or out of range.
     pub(crate) invalid_numbers: u64,
     /// Spans that could not be read.
     pub(crate) invalid: u64,
@@ -235,7 +236,8 @@ impl Default for AckSeconds {
     }
 }
 
-/// For each shard with unacknowledged batches: when the last window of the first one ended.
+/// For each shard with unacknowledged batches, the end of the last window in the oldest such batch.
+/// The edge's lag is measured from it.
 #[derive(Debug, Default)]
 pub(crate) struct UnackedSince(Mutex<BTreeMap<ShardId, Timestamp>>);
 
@@ -275,8 +277,8 @@ impl EdgeMetrics {
         Ok(())
     }
 
-    /// Reports journal damage. `unreadable` is the number of intact records that need a damaged
-    /// one.
+    /// Sets the metrics of the journal damage that was found at startup. `unreadable` is the number
+    /// of intact records that are lost because they depend on a damaged one.
     pub(crate) fn observe_damage(&self, damaged: &[Damage], unreadable: u64, dropped_deltas: u64) {
         let records: u64 = damaged.iter().map(|damage| damage.to.0 - damage.from.0).sum();
         self.journal_damaged_records.set(records + unreadable);

@@ -36,8 +36,8 @@ pub struct Options {
     /// Size of a segment of the journal and of the fingerprint log, in bytes. The journal enlarges
     /// its segments if there are many groups, since each segment defines them again.
     pub segment_bytes: u64,
-    /// The approximate size of one part, in bytes of memory for each shard, when a backlog of
-    /// windows is flushed in parts.
+    /// The approximate amount of window data for each shard that one flush takes, in bytes of
+    /// memory. A larger backlog of windows is flushed in several parts.
     pub batch_bytes: usize,
     /// Memory for requests that wait for the journal, in bytes. Beyond it requests are rejected.
     pub queue_bytes: usize,
@@ -55,8 +55,8 @@ pub struct Options {
     /// Memory for the fingerprints of earlier requests, in bytes. Beyond it the oldest are removed
     /// early.
     pub dedup_bytes: usize,
-    /// Memory for the hashes of the series whose labels the shards have, in bytes. Further series
-    /// keep their labels.
+    /// Memory for remembering the series whose labels the shards have already, in bytes. Their
+    /// samples are sent without labels. Series beyond this limit are always sent with their labels.
     pub known_series_bytes: usize,
     pub memory_limits: MemoryLimits,
     /// The pods whose attributes are added to their spans, if the edge runs in Kubernetes.

@@ -31,9 +31,10 @@ use crate::journal::journal_state::JournalState;
 /// Maximum number of waiting requests for pages. Further ones wait until there is capacity in the
 /// queue.
 pub(crate) const MAX_WAITING: usize = 4;
-/// Maximum number of rows in a page.
+/// The maximum number of groups in one page of totals.
 const PAGE_ROWS: usize = 512;
-/// Maximum number of group indexes that are examined for a page.
+/// The maximum number of slots of the group table that are examined for one page of totals. It
+/// limits how long the sequencer is busy if few groups belong to the tenant.
 const PAGE_SLOTS: usize = 8 * PAGE_ROWS;
 
 #[derive(Clone)]
@@ -41,11 +42,12 @@ pub struct TotalsHandle {
     pub(crate) requests: mpsc::Sender<TotalsRequest>,
 }
 
-/// The position at which the next page begins.
+/// The position in the group table at which the next page of totals begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TotalsCursor {
     slot: GroupIndex,
-    /// Groups with this number or a higher one were added after the first page.
+    /// The group number that was next when the first page was read. Groups with this number or a
+    /// higher one were added later, and are left out of all pages.
     born_before: GroupNumber,
 }
 
@@ -77,8 +79,8 @@ enum TotalsQuery {
     Groups(Vec<GroupId>),
 }
 
-/// A page whose groups are still encoded. The reader decodes them, so that the sequencer is not
-/// delayed.
+/// A page of totals whose groups' labels are still encoded. The task that has asked for it decodes
+/// them, so that the sequencer is not delayed.
 #[derive(Debug)]
 pub(crate) struct EncodedPage {
     layouts: BTreeMap<LayoutId, Layout>,
@@ -94,8 +96,8 @@ struct EncodedRow {
 }
 
 impl TotalsHandle {
-    /// A page of a tenant's groups, starting at a cursor, or the first page. `None` once the edge
-    /// has ended.
+    /// Returns one page of the cumulative totals of a tenant's groups, beginning at `from`, or the
+    /// first page without a cursor. Returns `None` once the edge has stopped.
     pub async fn page(&self, tenant: &Tenant, from: Option<TotalsCursor>) -> Option<TotalsPage> {
         self.ask(tenant, TotalsQuery::PageFrom(from)).await
     }
@@ -115,7 +117,8 @@ impl TotalsHandle {
 }
 
 impl TotalsRequest {
-    /// Responds to the request from the current state.
+    /// Reads the requested page of totals from the journal's state, and sends it to the task that
+    /// has asked for it.
     pub(crate) fn answer(
         self,
         state: &JournalState,
@@ -135,12 +138,13 @@ impl TotalsRequest {
     }
 }
 
-/// Reads pages from the current state.
+/// Reads pages of the groups' totals from the journal's current state.
 struct TotalsReader<'a> {
     state: &'a JournalState,
     groups: &'a GroupTable,
     producer: Option<ProducerId>,
-    /// For each layout, the classic bucket of each fine one.
+    /// For each layout, a table from the index of a fine bucket to the bucket of the classic
+    /// histogram that it counts in.
     classic_buckets: Vec<(LayoutId, Vec<u16>)>,
 }
 

@@ -35,7 +35,8 @@ pub(crate) fn read(message: &[u8], is_gzip: bool) -> ExportTracePartialSuccess {
     }
 }
 
-/// Reads a response that ends within its error message, or whose error message is not UTF-8.
+/// Reads the partial success from an export response that the protobuf decoder rejects, because it
+/// is truncated within its error message, or that message is not UTF-8.
 fn read_beginning(mut message: &[u8]) -> Option<ExportTracePartialSuccess> {
     take_varint(&mut message, PARTIAL_SUCCESS)?;
     let rejected_spans = take_varint(&mut message, REJECTED).unwrap_or(0) as i64;
@@ -45,7 +46,9 @@ fn read_beginning(mut message: &[u8]) -> Option<ExportTracePartialSuccess> {
     Some(ExportTracePartialSuccess { rejected_spans, error_message })
 }
 
-/// Takes `key` and the number after it, which is the field's value or its length.
+/// Removes the one-byte protobuf key `key` and the varint after it from the front of `message`.
+/// Returns the varint, which is the field's value or its length, or `None` if the message begins
+/// otherwise.
 fn take_varint(message: &mut &[u8], key: u8) -> Option<u64> {
     *message = message.strip_prefix(&[key])?;
     decode_varint(message).ok()

@@ -47,8 +47,9 @@ pub trait Exporter: Send + Sync {
     /// Sends one request, once. It must end within a time limit of its own.
     async fn export(&self, request: &Export) -> Outcome;
 
-    /// Whether the server rejects a request that it cannot read. A broker stores any bytes, and its
-    /// consumers would lose all that was joined with such a request.
+    /// Whether the server rejects a malformed request. If not, requests are validated before they
+    /// are joined: a Kafka broker stores any bytes, and its consumers would lose all that was
+    /// joined with a malformed request.
     fn rejects_malformed(&self) -> bool {
         true
     }

@@ -81,9 +81,10 @@ pub(crate) struct Backlog {
     pub(crate) bytes: u64,
     /// The part of `bytes` that is being sent without failures, or `None` if no part is.
     pub(crate) moving_bytes: Option<u64>,
-    /// The arrival of the oldest request, if it is known.
+    /// The arrival time of the oldest request in the backlog, if it is known.
     pub(crate) since: Option<Timestamp>,
-    /// Why the data waits, or `None` if the destination has no failure.
+    /// The failure that keeps the backlog from being sent, or `None` if the destination has no
+    /// failure.
     pub(crate) problem: Option<String>,
 }
 
@@ -177,7 +178,7 @@ impl DropReason {
 }
 
 impl Backlog {
-    /// Adds the backlog in another queue.
+    /// Adds `other`, the same destination's backlog in another queue, to this one.
     pub(crate) fn add(&mut self, other: Backlog) {
         self.bytes += other.bytes;
         if let Some(other_bytes) = other.moving_bytes {

@@ -35,9 +35,11 @@ pub(crate) struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Audience {
     All,
-    /// The entry is a whole request, which the tail sampler has too.
+    /// The entry is for the destinations without tail sampling. It is a whole request, which the
+    /// tail sampler has got too.
     Unsampled,
-    /// The entry has spans that the tail sampler has kept.
+    /// The entry is for the destinations with tail sampling. It has only spans that the tail
+    /// sampler has kept.
     Sampled,
 }
 

@@ -44,8 +44,9 @@ pub struct ForwardingConsumer {
     pub unfinished: Unfinished,
 }
 
-/// The writes that have succeeded for requests that are not committed yet, by their fingerprints.
-/// If a disk fails between two writes of a request, its retry does not repeat the first.
+/// Remembers by fingerprint which writes, to the queue or to the tail sampler, have succeeded for
+/// requests that are not committed yet. If a disk fails between two writes of a request, its retry
+/// does not repeat the first.
 #[derive(Clone, Default)]
 pub struct Unfinished(Arc<Mutex<BTreeSet<(u128, Target)>>>);
 
@@ -55,7 +56,8 @@ enum Target {
     Sampler,
 }
 
-/// A write that begins when it is polled.
+/// A write of a request to the forwarding queue or to the tail sampler. It begins only when its
+/// future is polled.
 type Write<'a> = (Target, BoxFuture<'a, Result<(), IngestError>>);
 
 impl Consumer for ForwardingConsumer {
@@ -106,8 +108,8 @@ impl Consumer for ForwardingConsumer {
 }
 
 impl ForwardingConsumer {
-    /// Prepares the writes to the queue, the tail sampler, or both. The queue comes first, because
-    /// it rejects requests when it is full and clients wait.
+    /// Prepares the writes of a request to the forwarding queue, the tail sampler, or both. The
+    /// queue comes first, because with `clients_wait` it rejects requests when it is full.
     fn writes(&self, request: ExportRequest, items: u64) -> Result<Vec<Write<'_>>, IngestError> {
         let ExportRequest { signal, tenant, body, gzip, .. } = request;
         if items == 0 {

@@ -21,12 +21,12 @@ use crate::forwarding_handle::ForwardingHandle;
 use crate::options::Options;
 use crate::queue::{NewCursor, Positions, QueueKey, QueueSet, Writers};
 
-/// The time between two writes of the positions. What was sent since the last one is sent again
-/// after a crash. A backlog is sent much faster than it has arrived, so the positions are then
-/// written ten times as often.
+/// The interval at which the destinations' positions in the queues are saved to disk. What was sent
+/// since the last save is sent again after a crash. A backlog is sent much faster than it has
+/// arrived, so the positions are then saved ten times as often.
 const STORE_EVERY: Duration = Duration::from_millis(500);
-/// The size from which a backlog that is being sent makes the positions be written ten times as
-/// often, in bytes.
+/// The backlog size above which a destination counts as catching up, in bytes. While such a backlog
+/// is being sent, the positions in the queues are saved ten times as often.
 const CATCHING_UP_BYTES: u64 = 8 << 20;
 /// The interval of the background eviction, which frees space after the writes of tenants that have
 /// little in the queues. The other tenants evict segments themselves, after each write.
@@ -53,7 +53,7 @@ pub struct Undelivered(pub(crate) Vec<String>);
 
 pub struct ForwardingService {
     queues: Arc<QueueSet>,
-    /// The positions that are on disk.
+    /// The destinations' positions in the queues, as they were last saved to disk.
     stored: Positions,
     store_warnings: Throttle,
     schedulers: watch::Sender<Schedulers>,
@@ -64,7 +64,8 @@ pub struct ForwardingService {
 }
 
 impl ForwardingService {
-    /// Opens the queues. A destination gets the requests that were accepted under its name.
+    /// Opens the forwarding queues on disk. Queued requests name their destinations, so each of
+    /// `destinations` gets the backlog that was accepted under its name.
     pub fn open(
         options: Options,
         destinations: Vec<Destination>,

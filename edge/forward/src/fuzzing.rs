@@ -61,7 +61,8 @@ pub fn check(input: &[u8]) {
     }
 }
 
-/// Returns the edited request, if the request is valid.
+/// Applies `edits` to a request, and checks that the result is valid, has no additional items, and
+/// can be split. Returns the edited request, or `None` if the input is invalid.
 fn check_edits(edits: &Edits, signal: Signal, request: &[u8]) -> Option<Bytes> {
     let items = count_items(signal, request).ok()?;
     let edited = edits.apply(signal, request, usize::MAX).ok()?;
@@ -100,7 +101,8 @@ impl Exporter for NoServer {
     }
 }
 
-/// Checks that a destination that decodes the request finds `@` in no text but a key.
+/// Checks that a mask for `@` has missed nothing: once the masked request is decoded, no text
+/// contains `@`, apart from keys.
 fn check_masked<M: Message + Default + Serialize>(request: &[u8]) {
     if let Ok(decoded) = M::decode(request) {
         assert!(!has_at_sign(&serde_json::to_value(decoded).expect("a message has JSON")));
@@ -118,8 +120,9 @@ fn has_at_sign(value: &Value) -> bool {
     }
 }
 
-/// Reads the input as a record with decisions, and as a request. A request that tail sampling
-/// accepts can be released in full.
+/// Fuzzes tail sampling: decodes the input as a record of a waiting log, and applies sampling
+/// policies to it as a trace request. If they accept the request, checks that all its readable
+/// spans can be copied out for forwarding.
 fn check_sampling(input: &[u8]) {
     Record::decode(Bytes::copy_from_slice(input));
     let policies = r#"{"policies": [{"errors": true, "keep": "100%"}, {"slower_than": "1s", "service": "a.*", "keep": "50%"}, {"attributes": {"exception.type": "T.*", "error.type": ".+"}, "keep": "20%"}, {"keep": "9%"}]}"#;

@@ -9,19 +9,21 @@ use tokio::time::Instant;
 
 use crate::round::Partition;
 
-/// How long partitions are read without the error before the search turns to the others.
+/// How long a set of partitions is read without the decompression error before the search for the
+/// undecodable batch tries the other partitions.
 const TRIAL: Duration = Duration::from_secs(3);
 
 pub(crate) struct BatchSearch {
-    /// The partitions that are read now.
+    /// The partitions that are read now, to see whether the undecodable batch is in one of them.
     tried: Vec<Partition>,
-    /// The paused partitions that may have the batch.
+    /// The partitions that may have the undecodable batch, and are paused until they are tried.
     untried: Vec<Partition>,
     trial_end: Instant,
 }
 
 impl BatchSearch {
-    /// Starts a search among `suspects`. The partition `likely` is tried first, and alone.
+    /// Starts a binary search among `suspects` for the partition with the undecodable batch. The
+    /// partition `likely` is tried first, and alone.
     pub(crate) fn new(mut suspects: Vec<Partition>, likely: Option<Partition>) -> Self {
         let Some(at) = suspects.iter().position(|suspect| Some(*suspect) == likely) else {
             return Self::halve(suspects);
@@ -34,12 +36,14 @@ impl BatchSearch {
         &self.tried
     }
 
-    /// Halves the partitions that are being tried, after the client has reported the batch again.
+    /// Continues the search in one half of the partitions that are being read, after the client has
+    /// reported the undecodable batch again.
     pub(crate) fn narrow(self) -> Self {
         Self::halve(self.tried)
     }
 
-    /// Turns to other partitions if the trial is over. Returns `None` if there are no others.
+    /// Moves the search on to untried partitions if the current ones were read for `TRIAL` without
+    /// the error. Returns `None` if no untried partition is left.
     pub(crate) fn advance(self) -> Option<Self> {
         if Instant::now() < self.trial_end {
             return Some(self);

@@ -40,16 +40,17 @@ pub trait KafkaConsumer: Send + Sync {
     /// Makes `offset` the next message that is received from a partition.
     fn seek(&self, topic: &str, partition: i32, offset: u64) -> Result<(), KafkaError>;
 
-    /// Sends the last commits in the background, and reports nothing from then on. The future does
-    /// not end while no broker responds, and may be dropped.
+    /// Closes the consumer: it sends its last commits in the background, and reports no status from
+    /// then on. The future does not end while no broker responds, and may be dropped.
     fn close(self: Box<Self>) -> BoxFuture<'static, ()>;
 }
 
 #[derive(Debug)]
 pub enum Received {
     Message(KafkaMessage),
-    /// The next batch of some partition is damaged, or too large to decompress. This is repeated
-    /// until the partition is paused, or its position is behind the batch.
+    /// The next batch of some partition is damaged, or too large to decompress. The consumer
+    /// reports this again and again, until the partition is paused or its position has moved past
+    /// the batch.
     Undecodable {
         first_offset: u64,
     },

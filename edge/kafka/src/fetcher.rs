@@ -22,7 +22,8 @@ use crate::options::SourceOptions;
 use crate::round::{Message, Partition, Round};
 use crate::source_status::SourceStatus;
 
-/// The size of a round's messages at which no further one is read, in bytes.
+/// The size limit of one round of reading from Kafka, in bytes. Once its messages have reached this
+/// size, no further message is read.
 const ROUND_BYTES: usize = 8 << 20;
 /// The memory that a message takes in addition to its body, in bytes.
 const MESSAGE_BYTES: usize = 128;
@@ -34,7 +35,8 @@ pub(crate) struct Fetcher {
     source: String,
     topics: BTreeMap<Signal, String>,
     status: Arc<SourceStatus>,
-    /// The number of rebalances that the fields below take into account.
+    /// The client's count of rebalances when it was last checked. If the count has changed since,
+    /// `positions` and `search` are out of date.
     rebalances: u64,
     /// The next offset of each partition, if it is known.
     positions: BTreeMap<Partition, u64>,
@@ -42,9 +44,10 @@ pub(crate) struct Fetcher {
     /// assigned again.
     paused: BTreeSet<Partition>,
     search: Option<BatchSearch>,
-    /// The partition in which the last search has ended.
+    /// The partition in which the last undecodable batch was found. The next search tries it first.
     last_found: Option<Partition>,
-    /// The ids of partitions whose topic was created again, until the reader takes them.
+    /// The ids of the partitions whose topic was deleted and created again. The source's reader
+    /// takes them, and forgets which of their offsets were counted.
     pub(crate) restarted: BTreeSet<u64>,
 }
 
@@ -124,7 +127,7 @@ impl Fetcher {
     }
 
     /// Polls the paused client for `duration`, since it frees its memory only while it is polled.
-    /// Messages that must no longer be counted are removed from `held`.
+    /// If a rebalance or a recreated topic makes messages in `held` obsolete, they are removed.
     pub(crate) async fn wait(&mut self, duration: Duration, held: &mut Round) {
         let deadline = Instant::now() + duration;
         while let Ok(received) = timeout_at(deadline, self.consumer.receive()).await {
@@ -139,7 +142,8 @@ impl Fetcher {
         self.follow_changes(held);
     }
 
-    /// Commits the offset after `end`.
+    /// Commits a partition's offset to Kafka, so that the consumer group continues with the message
+    /// after `end`.
     pub(crate) fn commit(&self, (signal, number): Partition, end: SourceOffset) {
         if let Err(error) = self.consumer.commit(&self.topics[&signal], number, end.offset + 1) {
             debug!(source = self.source, "an offset cannot be committed: {error}");
@@ -156,8 +160,9 @@ impl Fetcher {
         }
     }
 
-    /// Reacts to what the client has reported while it was polled. Returns the topics that were
-    /// created again.
+    /// Handles the rebalances and the recreated topics that the client has reported while it was
+    /// polled, and removes the affected messages from `round`. Returns the topics that were deleted
+    /// and created again.
     fn follow_changes(&mut self, round: &mut Round) -> BTreeSet<String> {
         let rebalances = self.status.rebalances.get();
         if std::mem::replace(&mut self.rebalances, rebalances) != rebalances {
@@ -185,8 +190,9 @@ impl Fetcher {
         recreated
     }
 
-    /// Takes a step in the search for an undecodable batch. Once its partition is known, one
-    /// message is passed over, since the client does not tell how many the batch has.
+    /// Takes one step in the binary search for the partition whose next batch cannot be
+    /// decompressed. Once that partition is known, only one message is skipped, since the client
+    /// does not tell how many the batch has.
     fn search_batch(&mut self, round: &mut Round, first_offset: u64) {
         let Some(search) = self.search.take() else {
             self.search = Some(BatchSearch::new(self.assignment(), self.last_found));

@@ -9,15 +9,16 @@ use tributary_forward::Cause;
 /// How long an error counts as current. librdkafka reports a broken connection every 30 seconds.
 const ERROR_VALID: Duration = Duration::from_secs(45);
 
-/// An error of the client that makes data wait.
+/// An error of the Kafka client that keeps messages from being read or written for now.
 #[derive(Clone, Debug)]
 pub struct ClientError {
     pub cause: Cause,
     /// The message for users, which says what has happened and what to check.
     pub reason: String,
-    /// The client's own text, which only the log has.
+    /// librdkafka's own error text. It is only logged, and not shown in the node's health.
     pub detail: String,
-    /// Whether the client does not repeat the error while it lasts, so that it must not expire.
+    /// True if the Kafka client reports this error only once, however long it lasts. Such an error
+    /// does not expire.
     pub is_reported_once: bool,
 }
 
@@ -36,7 +37,8 @@ impl LastError {
         *self.0.lock() = Some((error, Instant::now()));
     }
 
-    /// Records that all needed connections work, which ends an error of a connection.
+    /// Records that all needed connections to brokers work. This clears the last error if it was a
+    /// connection error that would otherwise expire.
     pub fn record_connected(&self) {
         self.0.lock().take_if(|(error, _)| {
             matches!(error.cause, Cause::Connection) && !error.is_reported_once

@@ -32,7 +32,7 @@ pub struct Sasl {
 }
 
 pub struct SourceOptions {
-    /// The name under which the journal has the source's offsets.
+    /// The name of the Kafka source. The edge's journal records the source's offsets under it.
     pub name: String,
     pub brokers: Brokers,
     /// The topic of each signal that is read.
@@ -52,7 +52,7 @@ pub struct ExporterOptions {
     /// The headers of each message. Their values may contain [`Tenant::PLACEHOLDER`].
     pub headers: BTreeMap<String, String>,
     pub compression: Compression,
-    /// The size of the largest request.
+    /// The maximum size of an OTLP request that is written to Kafka as one message, in bytes.
     pub message_bytes: u64,
 }
 

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use tributary_model::Signal;
 use tributary_receivers::SourceOffset;
 
-/// The signal of a topic, and the number of one of its partitions.
+/// Identifies a Kafka partition by the signal whose topic it belongs to, and by its number.
 pub(crate) type Partition = (Signal, i32);
 
-/// The messages that were read and not yet counted.
+/// The Kafka messages that were read together and are not counted yet, by partition.
 pub(crate) type Round = BTreeMap<Partition, VecDeque<Message>>;
 
 pub(crate) struct Message {

@@ -45,7 +45,8 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 const UNDECODABLE: &str = "its batch is damaged, or too large to decompress: lower the batch size \
                            of the producer, or raise the setting memory";
 
-/// The task that reads one source.
+/// The task that reads the topics of one Kafka source, and passes their messages to the edge as
+/// OTLP requests.
 pub struct SourceReader {
     options: SourceOptions,
     subscribe: Subscribe,
@@ -57,9 +58,11 @@ pub struct SourceReader {
     /// for now. The messages are joined in the same way again, so that forwarding recognises them
     /// if it has queued them already.
     refused_ends: Mutex<BTreeMap<Partition, u64>>,
-    /// The partition whose request was last tried alone. The next is chosen round-robin.
+    /// The partition whose refused request was retried last. Only one refused request is retried at
+    /// a time, and the partitions are chosen round-robin.
     last_retried: Option<Partition>,
-    /// Held while a large request with metrics is counted, which can grow to 20 times its size.
+    /// A lock that lets only one large request with metrics be counted at a time, because such a
+    /// request can grow to 20 times its size in memory.
     large_metrics: tokio::sync::Mutex<()>,
 }
 
@@ -68,7 +71,7 @@ pub struct SourceSink {
     pub id: EdgeId,
     pub edge: Arc<dyn Consumer>,
     pub context: Context,
-    /// The offsets that the edge's journal has.
+    /// The offset in each partition up to which the edge's journal has counted the messages.
     pub counted: SourceOffsets,
 }
 
@@ -183,8 +186,8 @@ impl SourceReader {
         self.sink.counted.extend(ends.into_iter().flatten());
     }
 
-    /// Keeps one of the refused requests, and tries it again after a while. The other messages are
-    /// read from Kafka again.
+    /// Retries one of the requests that the edge has refused for now, after a backoff. The other
+    /// messages are dropped to free memory, and are read from Kafka again.
     async fn retry_alone(&mut self, mut refused: Round) {
         self.fetcher.pause();
         for (partition, messages) in &refused {

@@ -19,7 +19,8 @@ pub struct SourceStatus {
     pub(crate) watchdog: Mutex<Watchdog>,
     refusal: Mutex<Option<String>>,
     topic_ids: Mutex<BTreeMap<String, String>>,
-    /// The topics whose id has changed, until the reader takes them.
+    /// The topics that were deleted and created again, as a change of their id shows. They stay
+    /// here until the source's reader has handled them.
     recreated: Mutex<BTreeSet<String>>,
 }
 
@@ -54,7 +55,8 @@ impl SourceStatus {
         std::mem::take(&mut self.recreated.lock())
     }
 
-    /// Records that Kafka does not have the next offset of a partition.
+    /// Counts and logs an offset reset: Kafka no longer has the next offset of a partition, usually
+    /// because retention has deleted unread messages.
     pub fn record_offset_reset(&self, detail: &str) {
         self.metrics.offset_resets.add(1);
         warn!(detail, "messages may have been deleted from Kafka before they were read");
@@ -64,13 +66,15 @@ impl SourceStatus {
         self.metrics.lag.set(messages);
     }
 
-    /// Why messages wait in Kafka, if they do.
+    /// Why the source's messages are not being consumed, or `None` if it works. Either the edge
+    /// refuses them, or the Kafka client has a problem.
     pub fn problem(&self) -> Option<String> {
         let reason = self.refusal().clone().or_else(|| self.client_problem())?;
         Some(format!("messages wait in Kafka: {reason}"))
     }
 
-    /// The client's current error, or else for how long it has not worked.
+    /// A message with the Kafka client's current error, or else with the time for which it has been
+    /// down. `None` if the client works.
     fn client_problem(&self) -> Option<String> {
         if let Some(error) = self.last_error.get() {
             return Some(error.reason);

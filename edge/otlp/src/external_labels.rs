@@ -14,8 +14,8 @@ const MAX_RENAMES: usize = 8;
 /// The external labels, prepared so that adding them allocates no names.
 #[derive(Default)]
 pub struct ExternalLabels {
-    /// The value of each label, and its name with [`MAX_RENAMES`] prefixes. Each of its other names
-    /// is a suffix of that string.
+    /// The value of each external label, and its name with the prefix `exported_` repeated
+    /// [`MAX_RENAMES`] times. Every name that a conflict can need is a suffix of that string.
     labels: Vec<(String, String)>,
 }
 

@@ -69,8 +69,8 @@ pub fn values(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
     fields(message).flatten().filter(move |field| field.is(number)).map(|field| field.value)
 }
 
-/// The value of a field that is not repeated. As for all decoders, the last one counts, and a
-/// missing one is empty.
+/// Returns the value of a field that is not repeated, or an empty slice if it is missing. If it
+/// occurs several times, the last one counts, as in all protobuf decoders.
 pub fn value(message: &[u8], number: u32) -> &[u8] {
     values(message, number).last().unwrap_or_default()
 }

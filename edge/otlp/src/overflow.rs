@@ -12,14 +12,16 @@ use tributary_model::{Family, Group, ModelLabel, NESTED, OVERFLOW, PEER, PEER_KI
 /// 1,200 bytes counts three times.
 const WEIGHT_BYTES: usize = 512;
 
-/// The most specific label that an overflow group has, in the order in which they are given up.
+/// How specific an overflow group is, by the most specific label that it still has. Each level has
+/// its own limit. A group that finds its level full gives up that label, and moves to a later
+/// level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum OverflowLevel {
-    /// A peer that is an address.
+    /// The group has a peer that is an address.
     Address,
-    /// Any other peer, such as a database or a queue.
+    /// The group has any other peer, such as a database or a queue.
     NamedPeer,
-    /// An environment, a namespace or a model.
+    /// The group has no peer, but has a dimension such as an environment, a namespace or a model.
     Environment,
     Service,
     /// The last level: the group has only labels whose values clients do not choose freely, such as
@@ -85,8 +87,8 @@ pub(crate) fn overflow_group(mut group: Group) -> Group {
     group
 }
 
-/// Whether a dimension is needed for the cost or the error rate of a model. Only a full level of
-/// overflow groups takes it away.
+/// Whether a dimension is needed for the cost or the error rate of a language model. Cardinality
+/// limits keep such a dimension, even in overflow groups, unless their `OverflowLevel` is full.
 pub(crate) fn is_of_model(family: &Family, dimension: &str) -> bool {
     matches!(family, Family::Sum(_) | Family::Model(_))
         && (ModelLabel::PRICE_DIMENSIONS.contains(&dimension) || dimension == ModelLabel::STATUS)

@@ -70,8 +70,10 @@ impl Pod {
         [(POD_NAME, &self.name), (POD_UID, &self.uid)].into_iter().chain(others)
     }
 
-    /// Finds the pod that a resource with this id, IP address and name stands for, or else the
-    /// sender of the request. A Collector that passes on the spans of other pods is not their pod.
+    /// Finds a resource's pod by its UID, or else by its IP address, or else by the address of the
+    /// request's sender. A pod that is found by an address must have the resource's pod name, if
+    /// there is one. So a Collector that passes on the spans of other pods is not taken for their
+    /// pod.
     pub(crate) fn from_resource(
         uid: Option<&str>,
         ip: Option<&str>,
@@ -134,8 +136,8 @@ pub fn add_pod_attributes(request: &[u8], find: FindPod<'_>, mut spare_bytes: us
     out
 }
 
-/// The attributes that the resource of a block lacks, encoded as its fields. A block without items
-/// needs none.
+/// Returns the attributes of its pod that the resource of a block, such as a `ResourceSpans`,
+/// lacks. They are encoded as fields of a `Resource`. A block without items needs none.
 fn missing_attributes(block: &[u8], find: FindPod<'_>) -> Vec<u8> {
     let mut missing = Vec::new();
     if values(block, BLOCK_SCOPES).all(|scope| values(scope, SCOPE_ITEMS).next().is_none()) {

@@ -25,8 +25,8 @@ pub struct RequestDeltas {
     pub windows: Vec<WindowEnd>,
     pub cells: Vec<Cell>,
     buckets: Vec<BucketOfSpan>,
-    /// The further observations of cells that come from OTLP histograms, which are counted by
-    /// bucket.
+    /// Observations from OTLP histograms, which arrive already counted by bucket. They add to the
+    /// spans of their cells.
     pub bucket_counts: Vec<BucketCount>,
     /// Keeps the cells' group indexes valid. `None` if the request was read from a journal.
     pub generation: Option<Generation>,
@@ -42,13 +42,14 @@ pub struct Cell {
     /// The weight of each span.
     pub weight: Weight,
     pub spans: u32,
-    /// The first of the buckets of the cell's spans, which are a linked list.
+    /// The head of the linked list that has the bucket of each of the cell's spans.
     first: u32,
     /// The sum of the spans' values, without their weight.
     pub sum: u128,
 }
 
-/// Further spans of a cell that are all in one bucket, and add nothing to its sum.
+/// A number of observations in one bucket of a cell, from an OTLP histogram. They count in addition
+/// to the cell's own spans, and add nothing to its sum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BucketCount {
     /// The index of the cell in [`RequestDeltas::cells`].
@@ -73,7 +74,8 @@ struct BucketOfSpan {
     next: u32,
 }
 
-/// The lengths of the tables of a request.
+/// The numbers of cells and buckets in a request's deltas, from which the next request's tables are
+/// preallocated.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DeltasSize {
     cells: usize,
@@ -81,12 +83,12 @@ pub(crate) struct DeltasSize {
 }
 
 const END: u32 = u32::MAX;
-/// The request bytes assumed for each cell or bucket when the tables are preallocated. Few requests
-/// have less.
+/// Limits the preallocation of the tables to one cell and one bucket for every this many bytes of
+/// the request. Few requests are denser.
 const LEAST_BYTES_PER_ROW: usize = 32;
-/// The flag, encoded below a cell's number of spans, that says that their buckets follow.
+/// A flag in the low bits of a cell's encoded number of spans: the spans' buckets follow.
 const HAS_BUCKETS: u64 = 1;
-/// The flag, encoded below a cell's number of spans, that says that their weight follows.
+/// A flag in the low bits of a cell's encoded number of spans: the spans' weight follows.
 const HAS_WEIGHT: u64 = 2;
 const FLAG_BITS: u32 = 2;
 
@@ -100,7 +102,8 @@ impl Observation {
 }
 
 impl DeltasSize {
-    /// The capacity for the next request, which is likely to be similar unless it is small.
+    /// Returns the capacity to preallocate for the next request: an eighth more than this one
+    /// needed, but no more than a request of `request_bytes` is likely to fill.
     pub(crate) fn for_next(self, request_bytes: usize) -> Self {
         let capacity = |rows: usize| (rows + rows / 8).min(request_bytes / LEAST_BYTES_PER_ROW);
         DeltasSize { cells: capacity(self.cells), buckets: capacity(self.buckets) }

@@ -17,7 +17,8 @@ pub struct Field {
     pub(crate) shape: Shape,
 }
 
-/// How many values a field has.
+/// Whether a protobuf field is repeated, and if so, whether its elements are or contain items such
+/// as spans.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
     One,
@@ -88,8 +89,9 @@ pub fn levels(signal: Signal) -> Option<[Schema; 3]> {
     }
 }
 
-/// The values of OTLP's enums, which some clients write by name. A severity has four, from
-/// `SEVERITY_NUMBER_INFO` to `…INFO4`.
+/// Returns the number of an OTLP enum value that a client has written by name, such as 2 for
+/// `SPAN_KIND_SERVER`. Each log severity has four names, as from `SEVERITY_NUMBER_INFO` to
+/// `…INFO4`.
 pub(crate) fn enum_value(name: &str) -> Option<i64> {
     let position = |prefix, names: &[&str]| {
         let name = name.strip_prefix(prefix)?;

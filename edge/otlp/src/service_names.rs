@@ -10,12 +10,14 @@ pub(crate) const ROUTE: &str = "http.route";
 #[derive(Debug, Default)]
 pub struct ServiceNames {
     templates: Arc<ServiceTemplates>,
-    /// Whether learned templates apply. A route then also replaces a path that none matches.
+    /// Whether learned templates apply, and not only pinned ones. If so, a span's `http.route` also
+    /// replaces the path in a name that no template matches.
     uses_learned: bool,
     /// The matcher for the templates. It is built at the first span, since most changes of the
     /// tenant registry do not concern it.
     matcher: OnceLock<TemplateMatcher>,
-    /// Whether the cores want a sample of the names.
+    /// Whether the cores want a sample of the service's span names, from which they learn
+    /// templates.
     pub is_sampled: bool,
 }
 

@@ -73,8 +73,8 @@ impl BodyBudget {
         self.request_bytes.min(usable_bytes.saturating_sub(held_bytes))
     }
 
-    /// Returns this budget for the bodies of a tenant that gets a fair share of it. With `None`,
-    /// they may use all of it.
+    /// Returns a handle to the same budget that limits bodies to the fair share of `tenant`. With
+    /// `None`, they may use the whole budget.
     pub fn with_share(&self, tenant: Option<Tenant>) -> Self {
         BodyBudget { tenant, ..self.clone() }
     }
@@ -122,7 +122,8 @@ impl BodyPermit {
         if fits { Ok(()) } else { Err(NoMemory) }
     }
 
-    /// Keeps the reservation for a buffer until the last clone of that is dropped.
+    /// Turns a buffer into `Bytes` that hold this reservation until their last clone is dropped.
+    /// The reservation shrinks to the buffer's capacity.
     pub fn attach_to(mut self, bytes: Vec<u8>) -> Bytes {
         self.shrink(self.bytes().saturating_sub(bytes.capacity()));
         Bytes::from_owner(ChargedBuffer { bytes, _permit: self })

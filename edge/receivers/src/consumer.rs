@@ -24,7 +24,8 @@ use crate::metrics::ReceiverMetrics;
 
 /// Takes the OTLP requests that the receivers have authorized, read and decoded.
 pub trait Consumer: Send + Sync + 'static {
-    /// Prepares for the requests of a new connection, which wait meanwhile.
+    /// Called for each new connection, whose requests wait until the future ends. An edge uses it
+    /// to wait for the sender's Kubernetes pod to be known.
     fn connect(&self, _sender: IpAddr) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
@@ -90,7 +91,8 @@ pub struct Context {
 }
 
 impl<'a, T: Send + 'a> Prepared<'a, T> {
-    /// A request of which the consumer writes nothing.
+    /// Prepares a request for which the consumer has nothing to write. Committing it returns
+    /// `response` at once.
     pub fn unwritten(items: u64, response: T) -> Self {
         let commit = ready(Ok(response)).boxed();
         Prepared { items, has_invalid_items: false, is_retry: false, fingerprint: None, commit }

@@ -27,8 +27,8 @@ pub struct ExportRequest {
     pub invalid: Option<PartialSuccess>,
     /// The address at the other end of the connection, unless the headers show that it is a proxy.
     pub sender: Option<IpAddr>,
-    /// Where the request was read, if it comes from Kafka. The journal has it in one record with
-    /// the counts.
+    /// The request's position in its partition, if it comes from Kafka. It is journaled in the same
+    /// record as the request's counts.
     pub offset: Option<SourceOffset>,
     /// True if the request is forwarded to at least one destination.
     pub is_forwarded: bool,
@@ -86,7 +86,8 @@ impl ExportRequest {
         })
     }
 
-    /// The maximum size of a changed copy of the body, in bytes.
+    /// The largest size in bytes that a modified copy of the body may have, given the request size
+    /// limit and the memory that the original still holds.
     pub fn largest_copy(&self) -> usize {
         // The buffer of a decompressed body may be twice as large as its content.
         let held_bytes = 2 * (self.body.len() + self.gzip.as_ref().map_or(0, Bytes::len));

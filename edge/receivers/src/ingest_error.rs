@@ -28,7 +28,8 @@ pub enum IngestError {
     Journal(String),
     #[error("the forwarding queue cannot take the request now: {0}; try again")]
     Queue(String),
-    /// The request repeats one that was in progress, and that one failed.
+    /// The request is a retry that arrived while the original was still in progress, and the
+    /// original has failed.
     #[error("the same request was already in progress, and failed; try again")]
     Unfinished,
     #[error("the edge is stopping; try again")]

@@ -26,9 +26,9 @@ use std::sync::Arc;
 /// default.
 pub const LARGE_BYTES: usize = 2 << 20;
 
-/// The greatest margin below the soft limit at which large bodies are rejected, in bytes. The
-/// margin is otherwise a quarter of the soft limit. What such bodies leave behind depends on their
-/// size, and not on that of the machine.
+/// The upper limit, in bytes, of the margin below the soft limit from which large bodies are
+/// rejected. Up to this size, the margin is a quarter of the soft limit. It need not grow with the
+/// machine, since the freed buffers that stay resident depend only on the size of the bodies.
 const MAX_MARGIN_BYTES: usize = 128 << 20;
 
 /// The soft and the hard limit of the process's memory, and a function that returns how much is in

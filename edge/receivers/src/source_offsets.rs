@@ -20,13 +20,13 @@ pub struct SourceOffset {
     pub time: Timestamp,
 }
 
-/// The end of the counted messages in each partition.
+/// For each Kafka partition, the position of the last message that the edge has counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SourceOffsets(BTreeMap<u64, SourceOffset>);
 
 impl SourceOffset {
-    /// Returns the position after the messages up to `next` have followed this one: the offset of
-    /// `next`, with the later of both timestamps.
+    /// Advances a partition's position to `next`. The result has the offset of `next`, and the
+    /// later of both timestamps.
     #[must_use]
     pub fn followed_by(self, next: SourceOffset) -> Self {
         SourceOffset { time: self.time.max(next.time), ..next }
@@ -53,7 +53,8 @@ impl SourceOffsets {
         end.is_some_and(|end| message.offset <= end.offset && message.time <= end.time)
     }
 
-    /// Returns what the end of a partition's counted messages becomes once `next` is counted.
+    /// Returns the position that the partition of `next` will have once the messages up to `next`
+    /// are counted. It stores nothing.
     pub fn followed_by(&self, next: SourceOffset) -> SourceOffset {
         self.0.get(&next.partition).map_or(next, |end| end.followed_by(next))
     }

@@ -17,8 +17,9 @@ pub(crate) struct CompletedRequest {
 }
 
 impl Fingerprint {
-    /// The fingerprint's hash in a hash table. Clients can search for bodies whose fingerprints
-    /// share bits. Without the key they cannot find out which fingerprints collide in a table.
+    /// Hashes the fingerprint with a secret `key`, for use in a hash table. Clients can search for
+    /// bodies whose fingerprints share bits, but without the key they cannot find out which
+    /// fingerprints collide in a table.
     pub(super) fn hash_with(self, key: u64) -> u64 {
         let low = self.0 as u64;
         let high = (self.0 >> 64) as u64;

@@ -41,11 +41,13 @@ struct HistoryEntry {
     older: Link,
 }
 
-/// A link to an entry, given by the low 31 bits of its number, or to none.
+/// A link in a hash chain: the low 31 bits of the number of the entry that it points to, or `NONE`
+/// at the end of the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Link(u32);
 
-/// A response: three counts of 21 bits each, or, if the highest bit is set, its number in `large`.
+/// A `TraceResponse` packed into 64 bits: its three span counts with 21 bits each. If a count does
+/// not fit, the highest bit is set, and the rest is the response's number in `History::large`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PackedResponse(u64);
 
@@ -65,7 +67,8 @@ impl History {
         HistoryIndex(self.entries.kept().end)
     }
 
-    /// The uptime of the oldest entry.
+    /// The edge's uptime when the oldest remembered request arrived, or `None` if the history is
+    /// empty.
     pub(super) fn oldest(&self) -> Option<Uptime> {
         self.entries.kept().next().map(|number| Uptime(self.entries.get(number).uptime))
     }

@@ -29,7 +29,8 @@ const PRODUCTION_SEGMENT_BYTES: u64 = 4 << 20;
 /// segments are deleted during a simulation.
 const SEGMENT_BYTES: u64 = if cfg!(madsim) { 512 } else { PRODUCTION_SEGMENT_BYTES };
 const RECORD_BYTES: usize = 64 << 10;
-/// Maximum number of records in one sync. They fit into a segment, so that segments stay small.
+/// The maximum number of records that are appended to the fingerprint log with one sync. That many
+/// fit into a segment, so segments stay small.
 const BATCH_RECORDS: usize = 32;
 
 /// The smallest encoded size of an entry, in bytes: a fingerprint and four varints.
@@ -64,7 +65,8 @@ pub(crate) struct LoadSummary {
 
 pub(crate) struct FingerprintLog {
     log: SegmentLog,
-    /// The newest uptime in each record that is not trimmed.
+    /// For each record of the log that is not trimmed, its index and the latest uptime among its
+    /// entries. This tells when the record can be trimmed.
     newest: VecDeque<(Index, Uptime)>,
 }
 

@@ -37,7 +37,8 @@ pub(crate) struct Dedup {
 
 #[derive(Debug)]
 pub(crate) enum Registration {
-    /// The first request with this fingerprint. Others are not `New` until the guard is finished.
+    /// No request with this fingerprint is known, so this one has to be counted. Identical requests
+    /// wait until the guard is completed or dropped.
     New(RegistrationGuard),
     /// An identical request is being written to disk. The receiver gets its outcome, or a retryable
     /// error.
@@ -89,7 +90,8 @@ impl Dedup {
         self.shared.lock().table.reserve(entries);
     }
 
-    /// Adds the requests that an earlier process recorded, in the recorded order.
+    /// Adds requests that an earlier process has counted to the dedup table, in the recorded order,
+    /// so that their retries are still recognized.
     pub(crate) fn remember(&self, recorded: &[CompletedRequest]) {
         if injected_bugs::is(InjectedBug::FingerprintsForgotten) {
             return;
@@ -100,7 +102,8 @@ impl Dedup {
         }
     }
 
-    /// The highest uptime seen so far. After a replay, the running time continues from it.
+    /// The highest uptime of the edge that the dedup table has seen. After a replay, the edge's
+    /// uptime continues from it.
     pub(crate) fn latest(&self) -> Uptime {
         self.shared.lock().table.latest()
     }
@@ -117,8 +120,8 @@ impl Dedup {
         self.shared.lock().table.end()
     }
 
-    /// Copies the entries of this range that have not been removed yet. Callers must keep the range
-    /// small.
+    /// Returns copies of the remembered requests in this range of the history, skipping those that
+    /// were removed. Callers must keep the range small, since the table is locked meanwhile.
     pub(crate) fn entries(&self, range: Range<HistoryIndex>) -> Vec<CompletedRequest> {
         self.shared.lock().table.entries(range).collect()
     }
@@ -168,7 +171,8 @@ impl RegistrationGuard {
         self.fingerprint
     }
 
-    /// Notes that the request is on disk, with this uptime and this response.
+    /// Ends the registration of a request whose journal record is durable. The dedup table
+    /// remembers it with its arrival `uptime`, and identical requests get `answer`.
     pub(crate) fn complete(mut self, uptime: Uptime, answer: TraceResponse) {
         self.is_open = false;
         let fingerprint = self.fingerprint;

@@ -23,8 +23,8 @@ use super::history::{ENTRY_BYTES, History, MAX_BYTES};
 use super::{CompletedRequest, Fingerprint, HistoryIndex, Uptime};
 use crate::input::answer::TraceResponse;
 
-/// Maximum number of expired entries that a call removes. A call adds at most one entry, so they do
-/// not accumulate.
+/// The maximum number of expired entries that one look-up or insertion removes from the dedup
+/// table. Each adds at most one entry, so expired ones do not accumulate.
 const EXPIRED_PER_CALL: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
@@ -188,12 +188,14 @@ impl DedupTable {
         self.evicted
     }
 
-    /// The highest uptime seen so far.
+    /// The highest uptime of the edge that was passed to the table so far. Expiry is measured
+    /// against it.
     pub(crate) fn latest(&self) -> Uptime {
         self.latest
     }
 
-    /// The uptime of the oldest entry. The fingerprint log can delete older ones.
+    /// The edge's uptime when the oldest remembered request arrived. The fingerprint log can delete
+    /// older entries.
     pub(crate) fn oldest(&self) -> Uptime {
         self.history.oldest().unwrap_or(self.latest)
     }

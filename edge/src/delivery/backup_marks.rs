@@ -14,8 +14,8 @@ const MAX_MARKS: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct BackupMarks(VecDeque<Mark>);
 
-/// A record that the outbox messages before `next` are among the first `entries` of the shard's
-/// log.
+/// A pair of positions, which states that the outbox messages before index `next` are contained in
+/// the first `entries` entries of the shard's Raft log.
 #[derive(Debug)]
 struct Mark {
     next: Index,

@@ -42,7 +42,8 @@ pub(crate) struct Bundles {
 /// How the messages of a bundle are encoded on the link.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Form {
-    /// Each shard has one message, as a record of its own.
+    /// Each shard has one message in the bundle, which is encoded as a record of its own. It is
+    /// used while the cluster's format level does not allow packed bundles.
     Records,
     Packed,
 }

@@ -42,7 +42,8 @@ impl CopyQueue {
         self.filled.notified().await;
     }
 
-    /// Makes the edge send the labels of each series once more, also to the cores.
+    /// Makes the edge's next flush send the labels of each series again, instead of only its id.
+    /// The local copy gets the same batches as the cores, so they receive the labels too.
     pub fn ask_for_labels(&self) {
         self.needs_labels.store(true, Ordering::Relaxed);
     }

@@ -45,17 +45,19 @@ use crate::metrics::EdgeMetrics;
 
 /// The size of a segment, in bytes. Disk space is freed by whole segments.
 const SEGMENT_BYTES: u64 = 16 << 20;
-/// The number of acknowledged messages after which the cursor is saved.
+/// The number of messages that a shard acknowledges between two saves of its cursor, the index of
+/// its first unacknowledged message. After a crash, at most this many are sent again.
 const SAVE_CURSOR_EVERY: u64 = 64;
 /// The maximum number of messages that are sent to a shard in one request.
 pub(crate) const MAX_MESSAGES_PER_SEND: usize = SAVE_CURSOR_EVERY as usize;
 
-/// The key of a stream's metadata, which holds the cursor and the timeline in which the shard has
-/// acknowledged all kept messages.
+/// The metadata key under which each shard's stream stores its cursor, together with the timeline
+/// in which the shard has acknowledged all kept messages.
 const CURSOR: MetadataKey = MetadataKey(0);
 /// The maximum size of one read from the outbox, in bytes.
 const READ_BYTES: usize = 1 << 20;
-/// The size of a cursor or a purge in the log, in bytes, rounded up.
+/// The approximate size of a log record that saves a cursor or purges messages, in bytes, rounded
+/// up. Such a write borrows this much from the disk reserve.
 const SMALL_RECORD_BYTES: usize = 128;
 /// How long acknowledged messages that wait for the backup may fill the disk before they are
 /// evicted.
@@ -68,7 +70,8 @@ pub(crate) enum Confirmation {
     Complete,
     /// The shard has not acknowledged all batches yet.
     Pending,
-    /// The shard may permanently lack some content of the batches.
+    /// The shard may permanently lack some content of the batches, such as the labels of a series,
+    /// which then have to be sent again.
     Doubtful,
 }
 
@@ -80,14 +83,16 @@ pub(crate) struct Outbox {
     acked: Arc<Mutex<BTreeMap<ShardId, Index>>>,
     /// The shards that have become [`Confirmation::Doubtful`].
     doubtful: Arc<Mutex<BTreeSet<ShardId>>>,
-    /// The first message of each shard that is not purged. The log writes most purges later.
+    /// The index of each shard's first message that is not purged. The log on disk lags behind
+    /// this, since it writes most purges lazily.
     purged: Arc<Mutex<BTreeMap<ShardId, Index>>>,
     /// True if purges in `purged` were not passed to the log, because the disk was full.
     has_deferred_purges: Arc<AtomicBool>,
     /// The time since which the disk has been full while the outbox had many kept messages and no
     /// waiting ones. `None` if that is not the case now.
     blocking_since: Option<Instant>,
-    /// Above this size in bytes, the kept messages are evicted in favour of waiting ones.
+    /// The size of the outbox's messages, in bytes, above which those that are only kept for the
+    /// backup are evicted, to free space for unacknowledged ones.
     evict_above_bytes: u64,
     /// The maximum size of one append, in bytes. It has to fit into a segment.
     max_append_bytes: usize,
@@ -234,8 +239,8 @@ impl Outbox {
         self.acked.lock().get(&shard).copied().unwrap_or_default().max(start)..end
     }
 
-    /// Notes that a shard may lack content of a batch. The cursor must pass that batch only
-    /// afterwards.
+    /// Records that a shard may lack content of a batch, so that its next confirmation is
+    /// `Doubtful`. It must be called before the cursor moves past that batch.
     pub(crate) fn note_doubt(&self, shard: ShardId) {
         self.doubtful.lock().insert(shard);
     }
@@ -357,7 +362,8 @@ impl Outbox {
         }
     }
 
-    /// Removes the kept messages if they have filled the disk for too long.
+    /// Evicts the acknowledged messages that are only kept for the backup, if they have kept the
+    /// disk full for longer than `BACKUP_PATIENCE`.
     pub(crate) async fn evict_if_blocking(&mut self, metrics: &EdgeMetrics) {
         let is_blocking = self.reserve.is_disk_full()
             && self.waiting_messages() == 0
@@ -399,7 +405,8 @@ impl Outbox {
         Ok(())
     }
 
-    /// The size of the waiting and the kept messages, in bytes.
+    /// The size of all messages in the outbox, in bytes: the unacknowledged ones, and those that
+    /// are kept until the backup has them.
     fn live_bytes(&self) -> u64 {
         self.streams.reader().usage().live_bytes
     }
@@ -413,16 +420,17 @@ impl Outbox {
         self.shards().map(|shard| self.kept(shard)).map(|kept| kept.end.0 - kept.start.0).sum()
     }
 
-    /// Whether the kept messages should be evicted to free space for waiting ones. While the cores
-    /// are down, most messages wait. The few kept ones may be the only copy then, and would free
-    /// little space.
+    /// Whether the acknowledged messages that are kept for the backup should be evicted, to free
+    /// space for unacknowledged ones. That is not done while nearly all messages are
+    /// unacknowledged, as when the cores are down: the few kept ones may be the only copy then, and
+    /// would free little space.
     fn should_evict(&self) -> bool {
         self.live_bytes() > self.evict_above_bytes
             && 4 * self.kept_messages() >= self.waiting_messages()
     }
 
-    /// Removes all kept messages. The shards have them, so they would only be missed after the loss
-    /// of all replicas.
+    /// Removes all acknowledged messages that are kept until the backup has them. The shards have
+    /// them, so they would only be missed after the loss of all replicas.
     async fn evict(&self, metrics: &EdgeMetrics) -> Result<(), StreamError> {
         let messages = self.kept_messages();
         for shard in self.shards() {

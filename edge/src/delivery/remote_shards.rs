@@ -63,7 +63,8 @@ pub struct RemoteShards {
     is_signed_off: watch::Sender<bool>,
     clock: Arc<dyn Clock>,
     is_clock_wrong: Mutex<bool>,
-    /// The labels of the scope in the latest tenant registry that the edge has saved.
+    /// The labels that the cluster prescribes for this edge's data. They come from the edge's scope
+    /// in the latest tenant registry that it has saved.
     fixed_labels: watch::Sender<BTreeMap<String, String>>,
 }
 
@@ -246,7 +247,8 @@ impl RemoteShards {
         }
     }
 
-    /// Tells the cluster that the edge has sent all its data, and ends. No report may follow.
+    /// Tells the cluster that the edge has sent all its data and is stopping, so that nothing waits
+    /// for it. No status report may follow.
     pub(crate) async fn sign_off(&self, edge: EdgeId) -> tributary_disk::Result<()> {
         self.files.replace(SIGNED_OFF, Bytes::new()).await?;
         self.join(Hello { is_signing_off: true, ..self.hello(edge) }).await;
@@ -291,8 +293,8 @@ impl RemoteShards {
         self.cores.subscribe()
     }
 
-    /// Waits until the edge has saved a scope with a label that `own` lacks, or has with another
-    /// value.
+    /// Waits until the cluster prescribes a label for this edge that `own` lacks, or has with
+    /// another value. Only the scope in a tenant registry that the edge has saved counts.
     pub async fn await_other_labels(&self, own: &BTreeMap<String, String>) {
         let differs = |fixed: &BTreeMap<String, String>| {
             fixed.iter().any(|(name, value)| own.get(name) != Some(value))

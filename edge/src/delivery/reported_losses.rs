@@ -47,8 +47,9 @@ impl ReportedLosses {
         self.reports.clone().unwrap_or_default()
     }
 
-    /// Adds a report that was sent at `sent_at`. Its period ends at that time, or each repetition
-    /// would be a new loss that lasts until the present.
+    /// Saves a loss report that was sent at `sent_at`, so that it can be repeated after a restore.
+    /// Its period is made to end by that time. Otherwise each repetition would be a new loss that
+    /// lasts until the present.
     pub(crate) async fn add(&mut self, mut report: ReportLoss, sent_at: Timestamp) {
         report.to_ms = report.to_ms.min(sent_at.as_ms());
         let mut reports = self.all().await;

@@ -114,7 +114,8 @@ impl EdgeHandle {
         uncounted
     }
 
-    /// Prepares a request of logs or profiles.
+    /// Prepares a request with logs or profiles, which an edge does not store. Its items are
+    /// rejected unless the request is forwarded to a destination.
     fn prepare_unstored(&self, request: &ExportRequest) -> Result<Prepared<'_>, IngestError> {
         let signal = request.signal;
         let items = count_items(signal, &request.body).map_err(IngestError::BadData)?;

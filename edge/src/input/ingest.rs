@@ -45,7 +45,8 @@ pub struct EdgeHandle {
     pub(crate) metrics: Arc<EdgeMetrics>,
     pub(crate) tenants: Arc<Tenants>,
     pub(crate) dedup: Dedup,
-    /// Records for the journal. `queue_bytes` limits their size.
+    /// The queue in which records wait for the sequencer to write them to the journal.
+    /// `queue_bytes` limits their total size.
     pub(crate) commands: mpsc::UnboundedSender<Command>,
     pub(crate) totals: TotalsHandle,
     pub(crate) queue_bytes: Budget,
@@ -88,8 +89,9 @@ pub(crate) struct PendingRequest {
     pub(crate) exemplars: Vec<Exemplar>,
     pub(crate) counts: RequestCounts,
     pub(crate) uptime: Uptime,
-    /// The model calls that the request has claimed. This field is dropped before `registered`, so
-    /// that the claims are undone before a retry can begin.
+    /// The calls to language models that this request has claimed, so that each counts once even if
+    /// several spans describe it. This field is dropped before `registered`, so that the claims are
+    /// undone before a retry can begin.
     pub(crate) model_calls: Option<ClaimedCalls>,
     pub(crate) registered: RegistrationGuard,
     pub(crate) offset: Option<SourceOffset>,
@@ -126,8 +128,8 @@ impl ReservedParts {
     }
 }
 
-/// Approximate size of a command in bytes, without its record and payload, so that many small ones
-/// are limited too.
+/// The approximate memory of a `Command` without its record and payload, in bytes. It counts
+/// against the journal's queue, so that the queue also limits many small commands.
 const COMMAND_BYTES: usize = 512;
 
 impl EdgeHandle {
@@ -218,7 +220,8 @@ impl EdgeHandle {
         Ok(ReservedParts { permit: self.acquire_queue(bytes.unwrap_or(0), 0)?, parts })
     }
 
-    /// Writes one part after the other, and ends when the last one is synced.
+    /// Writes a request's samples to the journal, one record for each part, and returns when the
+    /// last one is synced.
     pub(crate) async fn write_parts(
         &self,
         sender: &EdgeTenant,

@@ -21,7 +21,7 @@ const WAIT_FOR_POD: Duration = Duration::from_secs(5);
 /// time, its connections do not wait for a pod.
 const REMEMBER_STRANGER: Duration = Duration::from_secs(3600);
 /// The maximum number of remembered addresses that belong to no pod. Once it is reached, no
-/// connection waits.
+/// connection waits for Kubernetes to report its pod.
 const MAX_STRANGERS: usize = 4096;
 const REMEMBER_ENDED: Duration = Duration::from_secs(300);
 
@@ -30,10 +30,10 @@ pub struct PodTable {
     by_uid: BTreeMap<String, KnownPod>,
     /// The id of the pod that has had each address last.
     by_ip: HashMap<IpAddr, String>,
-    /// The ids of the pods that have ended, in that order.
+    /// The pods that have ended, oldest first, each with the time of its end and its id.
     ended: VecDeque<(Instant, String)>,
-    /// The networks (/16, or /32 in IPv6) in which pods have had addresses. Other addresses are not
-    /// waited for.
+    /// The networks (/16, or /32 in IPv6) in which pods have had addresses. A connection from any
+    /// other network does not wait for Kubernetes to report its pod.
     networks: BTreeSet<u32>,
 }
 
@@ -93,7 +93,9 @@ impl Pods {
         self.table.send_modify(change);
     }
 
-    /// Waits until a running pod has this address, if one is likely to get it.
+    /// Waits up to `WAIT_FOR_POD` for Kubernetes to report a running pod with this address. Returns
+    /// at once if the address is outside the pods' networks, or has recently been waited for in
+    /// vain.
     pub(crate) async fn await_sender(&self, ip: IpAddr) {
         let is_settled = |table: &PodTable| {
             !table.networks.contains(&network(&ip))

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use tributary_access::{Account, Volume};
 
-/// A request counts as at least one sample for this many bytes of work.
+/// The number of bytes of decoding work that count as one sample against a tenant's rate limit. So
+/// a large request with few or no valid samples is not free.
 const BYTES_PER_SAMPLE: usize = 4 << 10;
 
-/// A guard that charges a request to its tenant's sample rate. Work that has stored no samples is
-/// charged when the guard is dropped, so that no error path can skip it.
+/// A guard that charges a request against its tenant's limit of samples per second. Work that has
+/// stored no samples is charged when the guard is dropped, so that no error path can skip it.
 ///
 /// A request that fails never costs more than if it had been stored. So a client that has to retry
 /// for lack of memory waits no longer than after a request that succeeds.

@@ -31,10 +31,11 @@ pub(crate) const SHARE_RETRY_S: u64 = 2;
 
 pub(crate) struct Tenants {
     pub(crate) access: Arc<Access>,
-    /// The walkers of all tenants without span processing of their own.
+    /// The pool of walkers, which decode and count spans, for all tenants without span processing
+    /// of their own.
     usual_walkers: Arc<WalkerPool>,
-    /// The walkers of the tenants without span processing of their own whose metrics have the label
-    /// `job`.
+    /// The pool of walkers for the tenants that have no span processing of their own, but whose
+    /// span metrics have the label `job`.
     walkers_with_job: Arc<WalkerPool>,
     pub(crate) groups: Arc<GroupTable>,
     pub(crate) model_calls: Arc<RecentCalls>,
@@ -68,7 +69,8 @@ pub(crate) struct EdgeTenant {
     memory_limits: MemoryLimits,
     otlp_rules: Option<OtlpMetrics>,
     otlp_metrics: OnceLock<TenantMetrics>,
-    /// Whether the tenant has to leave capacity for others.
+    /// Whether the edge serves other tenants too, so that this one may use only a share of the
+    /// memory, the journal and the dedup table.
     pub(crate) is_shared: bool,
     shares: Arc<Mutex<Shares>>,
 }
@@ -166,7 +168,8 @@ impl Tenants {
         updated
     }
 
-    /// Checks a tenant's rate, and its shares of the memory, the journal and the fingerprints.
+    /// Admission control for a tenant's request: checks the tenant's rate limit, and its shares of
+    /// the edge's memory, journal and dedup table.
     pub(crate) fn admit(&self, tenant: &EdgeTenant, volume: Volume) -> Result<(), OverLimit> {
         tenant.account.admit(volume, tenant.limits)?;
         if !tenant.is_shared {
@@ -198,8 +201,8 @@ impl Tenants {
         Ok(())
     }
 
-    /// Adds a record that is about to be written to the tenant's shares of the journal and the
-    /// fingerprints.
+    /// Counts a journal record that is about to be written against the tenant's shares of the
+    /// journal and of the dedup table.
     pub(crate) fn add_record(&self, tenant: &EdgeTenant, volume: Volume, record_bytes: usize) {
         let bytes = record_bytes as u64;
         let end = self.journal_end.fetch_add(bytes, Relaxed) + bytes;

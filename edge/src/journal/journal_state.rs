@@ -45,7 +45,8 @@ pub(crate) struct JournalState {
     is_damaged: bool,
     /// Deltas that were dropped because a damaged record may have been the flush that sent them.
     dropped_deltas: u64,
-    /// Whether flushed windows are added to the totals. True from the first scrape on.
+    /// Whether flushed windows are added to the cumulative totals that Prometheus can scrape from
+    /// the edge. True from the first scrape on.
     keeps_totals: bool,
     pub(crate) offsets: SourceOffsets,
 }
@@ -59,8 +60,8 @@ pub(crate) struct OpenSize {
 #[derive(Debug, Default)]
 struct ProducerState {
     open: OpenWindows,
-    /// Windows that were open at a damaged record, until it is known whether that record was a
-    /// flush.
+    /// Windows that were open when the replay met a damaged record. They are set aside until it is
+    /// known whether that record was a flush, which would have sent them already.
     in_doubt: OpenWindows,
     /// The last batch number given to each shard.
     last_seqs: LastSeqs,
@@ -137,9 +138,10 @@ impl JournalState {
         damaged.map(|(producer, _)| *producer).collect()
     }
 
-    /// Ends the replay: from here on requests carry group indexes. Windows still in doubt are sent
-    /// with their producer's next batch numbers. If a flush was lost, the shards already have these
-    /// numbers, and reject the batches.
+    /// Ends the replay of the journal: from here on, requests refer to groups by their index in the
+    /// group table. Windows for which it is still unknown whether a damaged record has flushed them
+    /// are sent with their producer's next batch numbers. If a flush was lost, the shards already
+    /// have these numbers, and reject the batches.
     pub(crate) fn end_replay(&mut self) {
         self.defined = HashMap::new();
         for state in self.producers.values_mut() {
@@ -147,16 +149,18 @@ impl JournalState {
         }
     }
 
-    /// Adds a layout, which must happen before the first request that uses it.
+    /// Registers a layout, which defines the window width and the histogram buckets of deltas. That
+    /// must happen before the first request that uses it.
     pub(crate) fn add_layout(&mut self, layout: &Layout) {
         self.layouts.entry(layout.id()).or_insert_with(|| layout.clone());
     }
 
-    /// The watermark of a partial flush, if the ended windows hold more than `bytes`; otherwise
-    /// `None`.
+    /// Decides whether a producer's windows up to `until` are flushed in parts, which is so if they
+    /// take more than `bytes`. Returns the watermark of the first part, or `None` if one flush
+    /// takes them all.
     ///
-    /// A damaged producer is never flushed in parts: a shard that already has the number of the
-    /// first part may have counted the contents of the other parts with it.
+    /// A producer with damaged journal records is never flushed in parts: a shard that already has
+    /// the number of the first part may have counted the contents of the other parts with it.
     pub(crate) fn first_part_end(
         &self,
         producer: ProducerId,
@@ -175,10 +179,10 @@ impl JournalState {
         state.open.deltas().window_ends().next().map(WindowEnd::timestamp)
     }
 
-    /// The record for a flush of a producer's windows to this number of shards, or `None` if there
-    /// is nothing to flush. `is_known` tells for each series whether its shard has the labels. The
-    /// record has its results, so that a replay derives the same batches. It has to be the next
-    /// record that is applied.
+    /// Builds the journal record for a flush of a producer's windows to this number of shards, or
+    /// returns `None` if there is nothing to flush. `is_known` tells for each series whether its
+    /// shard has the labels. The record stores these results, so that a replay derives the same
+    /// batches. It has to be the next record that is applied.
     pub(crate) fn prepare_flush(
         &self,
         producer: ProducerId,
@@ -270,7 +274,8 @@ impl JournalState {
         self.producer(producer).open.merge_samples(at, samples);
     }
 
-    /// Adds all later flushes to the totals, which take no memory until then.
+    /// Starts adding each flush to the cumulative totals that Prometheus can scrape from the edge.
+    /// Until this call, the totals take no memory.
     pub(crate) fn keep_totals(&mut self) {
         self.keeps_totals = true;
     }
@@ -397,8 +402,9 @@ impl JournalState {
         self.offsets.extend(checkpoint.offsets);
     }
 
-    /// Sets a producer's last batch numbers as a record states them. If they differ from the
-    /// derived ones, a flush was lost.
+    /// Sets a producer's last batch numbers to those that a flush or checkpoint record states. If
+    /// they differ from the numbers that the replay has derived, a damaged record was a flush, and
+    /// the windows that were open at it are dropped.
     fn set_last_seqs(&mut self, producer: ProducerId, last_seqs: &LastSeqs) {
         let state = self.producer(producer);
         let shards = state.last_seqs.len().max(last_seqs.len());

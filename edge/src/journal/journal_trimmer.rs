@@ -18,7 +18,8 @@ const FINGERPRINT_BYTES: usize = 32;
 
 pub(crate) struct JournalTrimmer {
     fingerprints: FingerprintLog,
-    /// Fingerprints before this index are in their log.
+    /// The index in the dedup history up to which fingerprints have been copied to the fingerprint
+    /// log.
     copied_until: HistoryIndex,
     /// The segments of the journal that this process began, each with the index of the first
     /// fingerprint that its records add.
@@ -38,9 +39,9 @@ impl JournalTrimmer {
         JournalTrimmer { fingerprints, copied_until, segments: VecDeque::new(), checkpoint_at }
     }
 
-    /// Notes that the record `first` begins a segment, and that the dedup history ended at
-    /// `history_end` by then. Returns false if that is known already. Otherwise the segment needs
-    /// its own definitions.
+    /// Records that the journal record `first` begins a new segment, and that the dedup history
+    /// ended at `history_end` at that moment. Returns `false` if this segment was recorded before.
+    /// After `true`, the caller has to define the groups again in the new segment.
     pub(crate) fn begin_segment(&mut self, first: Index, history_end: HistoryIndex) -> bool {
         if self.segments.back().is_some_and(|(known, _)| *known == first) {
             return false;
@@ -49,8 +50,9 @@ impl JournalTrimmer {
         true
     }
 
-    /// Copies the fingerprints of all records before `until` to their log. Must be called before
-    /// these records are deleted.
+    /// Copies the fingerprints of all requests before the journal index `until` to the fingerprint
+    /// log, so that their retries are still recognized. Must be called before these records are
+    /// deleted.
     pub(crate) async fn save_fingerprints(
         &mut self,
         until: Index,

@@ -3,7 +3,8 @@
 use tributary_otlp::{GroupIndex, WindowDeltas};
 use tributary_time::Millis;
 
-/// Stands for a group that no flush had data of. It is less than any running time.
+/// The time of the last flush for a group that was never in a flush. It is less than any running
+/// time.
 const NEVER: Millis = Millis::from_ms(i64::MIN);
 
 /// For each group index, the edge's running time at the last flush with its data.

@@ -94,8 +94,9 @@ pub(crate) struct FlushRecord {
     pub(crate) watermark: Timestamp,
     /// The last batch number given to each shard before this flush.
     pub(crate) last_seqs: LastSeqs,
-    /// For each series of each request in this flush, whether its shard had the labels already. It
-    /// is empty if that holds for none.
+    /// For each series of each request in this flush, whether its shard had the labels already, so
+    /// that the batch names the series only by its id. The list is empty if that holds for no
+    /// series.
     pub(crate) known_series: Vec<bool>,
     /// The number of batches for each shard that has any in this flush.
     pub(crate) batches: BTreeMap<ShardId, u32>,

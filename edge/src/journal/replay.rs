@@ -11,7 +11,7 @@ use crate::journal::flush::FlushedBatches;
 use crate::journal::journal_state::JournalState;
 use crate::journal::record::{Record, RequestHeader};
 
-/// The findings of a replay, besides the journal's state.
+/// What a replay of the journal has found, in addition to the `JournalState` that it has rebuilt.
 #[derive(Debug, Default)]
 pub(crate) struct Replayed {
     /// The flushes whose batches are not in the outbox yet, with these batches.

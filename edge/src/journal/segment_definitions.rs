@@ -15,8 +15,9 @@ use crate::journal::record::{DefinitionsRecord, GroupDefinition, Record};
 pub(crate) struct SegmentDefinitions {
     producer: ProducerId,
     groups: Arc<GroupTable>,
-    /// For each group index, the number that the segment defines for it, plus one. Indexes are
-    /// reused, numbers are not.
+    /// For each index in the group table, the group number that the current journal segment has
+    /// defined, plus one, or 0 if it has defined none. The number is stored because an index is
+    /// reused for other groups, and a number is not.
     defined: Vec<u32>,
     layouts: BTreeSet<LayoutId>,
 }
@@ -30,8 +31,8 @@ pub(crate) struct PendingDefinitions {
     pub(crate) bytes: usize,
 }
 
-/// Size in bytes at which a record of definitions ends. It stays well below the maximum size of a
-/// record, even if the last group has many labels.
+/// The size at which a journal record with group definitions is ended and another is begun, in
+/// bytes. It stays well below the maximum size of a record, even if the last group has many labels.
 const RECORD_BYTES: usize = 1 << 20;
 /// Size of a definition's number and of its length fields, in bytes.
 const FIXED_BYTES: usize = 16;

@@ -17,7 +17,7 @@ pub(crate) struct OpenWindows {
     deltas: WindowDeltas,
     /// The samples of requests, in the order of the journal.
     samples: Vec<RequestSamples>,
-    /// The first record that added to each window.
+    /// For each open window, the index of the first journal record that added to it.
     first: BTreeMap<WindowEnd, Index>,
     first_with_samples: Option<Index>,
 }
@@ -53,7 +53,7 @@ impl OpenWindows {
         self.samples.push(samples);
     }
 
-    /// Adds windows that come from earlier records.
+    /// Merges `earlier` into these windows. Its data must come from earlier journal records.
     pub(crate) fn absorb(&mut self, earlier: OpenWindows) {
         self.deltas.absorb(earlier.deltas);
         self.samples.splice(..0, earlier.samples);
@@ -67,7 +67,7 @@ impl OpenWindows {
             || self.first.keys().any(|end| takes(scope, watermark, *end))
     }
 
-    /// The series of all requests, in the order of the journal.
+    /// The series of all unflushed requests with samples, in the order of the journal.
     pub(crate) fn series(&self) -> Vec<SampleRow<'_>> {
         let count = self.samples.iter().map(|request| request.rows().len()).sum();
         let mut series = Vec::with_capacity(count);
@@ -90,7 +90,8 @@ impl OpenWindows {
         self.deltas.batch_counts(|end| takes(scope, watermark, end), series, shards, groups)
     }
 
-    /// Removes and returns what a flush contains.
+    /// Removes and returns the windows that a flush with this scope and watermark contains,
+    /// together with all samples.
     pub(crate) fn take(&mut self, scope: FlushScope, watermark: Timestamp) -> OpenWindows {
         OpenWindows {
             deltas: self.deltas.take(|end| takes(scope, watermark, end)),

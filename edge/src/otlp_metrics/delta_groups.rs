@@ -25,7 +25,8 @@ pub(super) struct DeltaGroups<'a> {
 /// depend on their order.
 enum Increment {
     Amount(Amount),
-    /// The buckets of a page, each as its index and its count, which is not zero.
+    /// One page, which is a range of the buckets of an exponential histogram. Each bucket is given
+    /// by its index and its count, which is not zero.
     Page(Vec<(i32, u32)>),
 }
 
@@ -68,7 +69,8 @@ impl<'a> DeltaGroups<'a> {
         interned
     }
 
-    /// Adds a cell for each group. `window` is an index into the windows of `deltas`.
+    /// Adds the data point's increments to `deltas`, as one cell for each group. `interned` is the
+    /// result of `intern`, and `window` is an index into the windows of `deltas`.
     pub(super) fn write(
         self,
         interned: &[Interned],

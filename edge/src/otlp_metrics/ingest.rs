@@ -18,9 +18,9 @@ use crate::remote_write::SeriesChecks;
 const BUCKET_BYTES: u64 = 16;
 
 impl EdgeHandle {
-    /// Translates a request with OTLP metrics, and reserves capacity for its journal records. The
-    /// commit writes the samples first, since that is idempotent. Once the deltas are durable, a
-    /// retry is recognised.
+    /// Translates a request with OTLP metrics into samples and deltas, and reserves capacity for
+    /// its journal records. The returned commit writes the samples first, since writing them again
+    /// is idempotent. Once the deltas are durable, a retry is recognised.
     pub(crate) fn prepare_metrics(
         &self,
         request: &ExportRequest,

@@ -37,7 +37,8 @@ struct Collector<'a> {
     layout: &'a Layout,
     now: Timestamp,
     full_parts: Vec<RequestSamples>,
-    /// The part of the samples that is being filled.
+    /// The builder for the samples of the current part. Each part of a request becomes one journal
+    /// record.
     samples: RequestSamplesBuilder,
     /// The size of the points that were added since the current part began, in bytes.
     part_bytes: usize,
@@ -47,8 +48,9 @@ struct Collector<'a> {
 }
 
 impl RequestSeries {
-    /// Reads a request in protobuf. The counters of its deltas are added to `groups`. Its work and
-    /// its rejected samples are added to `charge`.
+    /// Translates an OTLP metrics request in protobuf into samples and deltas. The series with
+    /// delta temporality are added to `groups`. The decoding work and the rejected samples are
+    /// added to `charge`.
     pub(crate) fn read(
         request: &[u8],
         tenant: &TenantMetrics,
@@ -169,7 +171,8 @@ impl Collector<'_> {
         has_all
     }
 
-    /// Adds all series of a point or none, because the buckets of a histogram would otherwise
+    /// Adds a data point with delta temporality to a window, and returns `false` if it is rejected.
+    /// It adds all series of the point or none, because the buckets of a histogram would otherwise
     /// disagree for ever.
     fn add_deltas(&mut self, window: WindowEnd, point_series: &[PointSeries<'_>]) -> bool {
         let mut groups = DeltaGroups::default();

@@ -18,7 +18,8 @@ const MAX_DESCRIBED: usize = 10_000;
 pub(crate) struct TenantMetrics {
     pub(crate) translator: Translator,
     pub(super) memory_limits: MemoryLimits,
-    /// The number of the current period, and the hashes of the names that were described in it.
+    /// The number of the current `DESCRIBE_EVERY` interval, and the hashes of the names of the
+    /// metrics whose metadata was stored in it.
     described: Mutex<(i64, BTreeSet<u64>)>,
 }
 

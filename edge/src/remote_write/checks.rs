@@ -52,7 +52,8 @@ impl<'a> SeriesChecks<'a> {
         }
     }
 
-    /// Sets how long the tenant's deltas are kept.
+    /// Sets the retention of the tenant's deltas. Data points with delta temporality that are older
+    /// are rejected.
     pub(crate) fn with_deltas(mut self, retention: Duration) -> Self {
         self.oldest_delta = oldest_kept(self.now, retention);
         self
@@ -62,7 +63,8 @@ impl<'a> SeriesChecks<'a> {
         &self.account.tenant
     }
 
-    /// Removes the points whose time the store would not keep.
+    /// Removes the points that are older than the retention or too far in the future, and counts
+    /// them as rejected.
     pub(crate) fn keep_storable(&mut self, points: &mut Vec<Point>) {
         points.retain(|(time, _)| self.is_storable(*time, Temporality::Cumulative, 1));
     }

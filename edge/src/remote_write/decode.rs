@@ -16,7 +16,7 @@ use super::series_reader::{BadSeries, Replica, SeriesReader};
 
 /// The memory of a series without its labels and points, in bytes.
 const SERIES_OVERHEAD_BYTES: usize = 48;
-/// The most memory that is allocated for labels before they are read, in bytes.
+/// The maximum size of the buffer that is allocated in advance for a request's labels, in bytes.
 const MAX_RESERVED_LABEL_BYTES: usize = 2 << 20;
 
 /// Decodes the series of one request, and applies the tenant's limits, HA deduplication and the
@@ -47,7 +47,8 @@ pub struct Decoded {
     pub samples: RequestSamples,
     /// An upper bound of the memory of `samples`, in bytes.
     pub memory_bytes: usize,
-    /// The size that has counted against `write_decoded_bytes`.
+    /// The decoded size of the request in bytes, as it was checked against the limit
+    /// `write_decoded_bytes`.
     pub decoded_bytes: usize,
     pub deduplicated: SampleCounts,
     pub rejected: Rejected,
@@ -72,7 +73,8 @@ impl<'a> Verdicts<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    /// Reads all series, and raises `memory` as the result grows.
+    /// Decodes all series of a remote write message into samples, and enlarges the reservation
+    /// `memory` as the result grows.
     pub fn decode(
         mut self,
         message: &WriteMessage<'a>,
@@ -173,7 +175,8 @@ impl<'a> Decoder<'a> {
 }
 
 impl Progress {
-    /// Adds the sizes that the series in `reader` has once it is stored.
+    /// Adds the series in `reader` to the request's estimated memory and to its decoded size. Fails
+    /// if that exceeds the limit `write_decoded_bytes`.
     fn measure(&mut self, reader: &SeriesReader<'_, '_>) -> Result<(), LimitExceeded> {
         let SeriesReader { points, exemplars, exemplar_bytes, .. } = reader;
         let series_bytes = SERIES_OVERHEAD_BYTES + reader.label_bytes();

@@ -21,12 +21,14 @@ use super::series_reader::Replica;
 
 const RENEW_AFTER: Duration = ElectedReplica::RENEW_AFTER;
 const FAILOVER_AFTER: Duration = ElectedReplica::FAILOVER_AFTER;
-/// How long a request waits for the cores.
+/// How long a remote write request waits for the cores to elect a replica of its HA pair, before
+/// the edge elects one itself.
 const CORE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The backoff before the cores are asked again about a replica for which they have not answered.
 const BACKOFF: Duration = Duration::from_secs(5);
 
-/// The elections of the HA pairs that write to this edge.
+/// Decides for each HA pair of Prometheus servers that writes to this edge which replica's samples
+/// are stored. It caches the elections that the cores hold.
 pub(super) struct Elections {
     cores: Arc<dyn ReplicaElector>,
     known: Mutex<Known>,
@@ -41,9 +43,11 @@ struct Known {
 
 struct Election {
     replica: String,
-    /// When another replica can take over, unless the elected one is heard of before.
+    /// The time from which another replica can be elected. Each request of the elected replica
+    /// postpones it.
     expires_at: Instant,
-    /// From when on a request of the elected replica is reported to the cores.
+    /// The time from which the next request of the elected replica makes the edge renew the
+    /// election with the cores.
     renew_at: Instant,
 }
 

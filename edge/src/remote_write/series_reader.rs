@@ -19,8 +19,8 @@ const FLOAT: Key = Key::new(2, LENGTH);
 /// The bytes of memory that a reader needs for each decoded byte of a series. Its vectors grow by
 /// doubling, and exemplars are copied once more.
 const MEMORY_PER_BYTE: usize = 6;
-/// The memory for each byte of a histogram while it is converted. A byte can be a bucket, which is
-/// then in three growing vectors.
+/// The bytes of memory that converting a native histogram needs for each of its encoded bytes. One
+/// byte can encode a bucket, which is then in three growing vectors.
 const HISTOGRAM_MEMORY_PER_BYTE: usize = 48;
 /// The maximum encoded size of a native histogram, in bytes. That is enough for 16 times as many
 /// buckets as are stored, as floats.
@@ -47,7 +47,7 @@ pub(super) enum BadSeries {
     Limit(#[from] LimitExceeded),
 }
 
-/// Reads one series after the other into the same memory.
+/// Reads the series of a remote write message one after the other, and reuses its buffers for each.
 #[derive(Default)]
 pub(super) struct SeriesReader<'s, 'a> {
     /// The message's symbol table, or `None` in version 1.0, which has none.

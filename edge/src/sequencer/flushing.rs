@@ -33,8 +33,9 @@ pub(super) type ByShard = BTreeMap<ShardId, Vec<ProducerMessage>>;
 const KEEP_TRACES_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 
 impl Sequencer {
-    /// Flushes the windows that are over, or only the first of them if many have waited. If the
-    /// clock is a little behind the watermark, that stays, and only late spans are flushed.
+    /// Flushes the windows that have ended, or only the oldest of them if there is a large backlog.
+    /// If the clock has stepped back to a little before the watermark, the watermark stays, and
+    /// only late spans are flushed.
     pub(super) async fn flush_ended_windows(&mut self) {
         self.has_more_parts = false;
         // Each flush takes all samples and all late windows.
@@ -174,7 +175,8 @@ impl Sequencer {
         Ok(())
     }
 
-    /// Writes a checkpoint to the journal, which no longer names the flush `stored`.
+    /// Writes a checkpoint record to the journal. `stored` is a flush whose batches are in the
+    /// outbox now, so the checkpoint no longer lists it as pending.
     async fn checkpoint(&mut self, stored: Option<Index>) -> Result<(), EdgeError> {
         let record = self.journal_state.checkpoint(stored);
         let at = self.append_record(&record).await?;
@@ -244,8 +246,8 @@ impl Sequencer {
     }
 
     /// Flushes the producers of earlier processes, and adds the messages that close them to the
-    /// outbox. The shards get the first watermark of this process before those, so that some
-    /// producer always holds the completeness time back.
+    /// outbox. The first watermark of this process is added before these messages, so that each
+    /// shard always has an open producer that holds the completeness time back.
     async fn close(&mut self, old: &[ProducerId]) -> Result<(), EdgeError> {
         self.store_batches().await?;
         for producer in old {

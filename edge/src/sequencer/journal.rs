@@ -18,8 +18,8 @@ const LARGE_TABLE_BYTES: u64 = 2 << 20;
 const MIN_SEGMENTS: u64 = 8;
 
 impl Sequencer {
-    /// Prepares an append: if it begins a segment, all groups must be defined again, since each
-    /// segment stands alone.
+    /// Prepares the next append to the journal. If it begins a new segment, all groups must be
+    /// defined again, since each segment has to be readable on its own.
     pub(super) fn enter_segment(&mut self) {
         if self.log.begins_segment() {
             // This enlarges the last segment, which may then take the append as well.

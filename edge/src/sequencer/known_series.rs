@@ -12,22 +12,24 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::delivery::outbox::Confirmation;
 
-/// How often the series of a shard are forgotten, so that those that have ended take no memory.
+/// How often the edge forgets which series' labels a shard has, so that series that have ended take
+/// no memory. The labels of the other series are then sent once more.
 const FORGET_EVERY: Duration = Duration::from_secs(3600);
-/// The memory of a hash in a table that has just doubled, in bytes.
+/// The memory that one remembered series takes at worst, in bytes: its hash in a hash table that
+/// has just doubled.
 const HASH_BYTES: usize = 21;
 
 pub(super) struct KnownSeries {
     seed: u64,
-    /// The maximum number of pairs of a series and a day, over all shards. Further series keep
-    /// their labels, and do not displace others.
+    /// The maximum number of remembered pairs of a series and a day, over all shards. Further
+    /// series are always sent with their labels, and do not evict others.
     max_series: usize,
     shards: Vec<ShardSeries>,
 }
 
 struct ShardSeries {
-    /// A hash of each tenant, series and day. Its seed is secret, so a client cannot make two of
-    /// them collide.
+    /// A hash of each combination of tenant, series and day whose labels were sent to the shard.
+    /// The seed is secret, so a client cannot make two of them collide.
     hashes: HashTable<u64>,
     /// True if the shard has confirmed all earlier batches, and so has the labels of all series in
     /// `hashes`.
@@ -41,8 +43,10 @@ impl KnownSeries {
         KnownSeries { seed, max_series: limit_bytes / HASH_BYTES, shards: Vec::new() }
     }
 
-    /// Prepares a flush, after the batches of all earlier ones were added to the outbox. `running`
-    /// is the edge's running time, and `confirmations` has an element for each shard.
+    /// Decides for each shard whether the next flush may omit the labels that it was sent before,
+    /// and forgets them if the shard may lack some or `FORGET_EVERY` has passed. The batches of all
+    /// earlier flushes must be in the outbox. `running` is the edge's running time, and
+    /// `confirmations` has an element for each shard.
     pub(super) fn begin_flush(
         &mut self,
         running: Duration,

@@ -52,13 +52,14 @@ use crate::totals::TotalsRequest;
 
 /// Maximum number of requests in one sync.
 pub(crate) const BATCH_REQUESTS: usize = 1024;
-/// Size of the group definitions in one sync, in bytes. The request that reaches it is the last one
-/// of the sync.
+/// The size limit of the group definitions that one sync of the journal writes, in bytes. The
+/// request that reaches it is the last one of that sync.
 const BATCH_DEFINITION_BYTES: usize = 8 << 20;
 /// How often the size of the open windows is measured, for the metrics.
 const OBSERVE_EVERY: Duration = Duration::from_secs(1);
-/// The divisor of the groups' memory limit that gives the size at which late windows are flushed
-/// early: 8 means an eighth. A backfill can send hours of them before the next window ends.
+/// Late windows, which end at or before the watermark, are flushed early once they take more than
+/// the groups' memory limit divided by this number. A backfill can send hours of them before the
+/// next window ends.
 const LATE_WINDOWS_SHARE: usize = 8;
 /// The interval at which idle groups are removed.
 const RETIRE_EVERY: Duration = Duration::from_secs(60);
@@ -80,9 +81,10 @@ pub(crate) struct Sequencer {
     access: Arc<Access>,
     group_limit: usize,
     group_limit_bytes: usize,
-    /// True while overflows of groups are reported as caused by `memory` rather than by a `limit`.
-    /// That is so once the groups use half of their memory budget, which is all that one of several
-    /// tenants can fill, and a larger share of it than of their maximum number.
+    /// True while spans in overflow groups are counted under the reason `memory` instead of
+    /// `limit`. That is so if the groups use at least half of their memory budget, and are closer
+    /// to that budget than to their maximum number. Half is all that one of several tenants can
+    /// fill.
     is_group_memory_full: bool,
     /// A group that received nothing for this long is removed.
     group_idle: Duration,
@@ -95,8 +97,8 @@ pub(crate) struct Sequencer {
     known_series: KnownSeries,
     exemplars: OpenExemplars,
     exemplar_queue: Arc<ExemplarQueue>,
-    /// The bytes of the batches that were flushed since exemplars were last sent, which limit the
-    /// next exemplars. `None` if exemplars have no such limit.
+    /// The size of the batches that were flushed since exemplars were last sent, in bytes. It
+    /// determines how many exemplars may be sent next. `None` if exemplars have no such limit.
     flushed_bytes: Option<usize>,
     pub(crate) keep_traces: Arc<OnceLock<KeepTraces>>,
     dedup: Dedup,
@@ -144,7 +146,8 @@ pub(crate) struct RecoveredEdge {
     /// Flushes of earlier processes whose batches are not in the outbox yet.
     pub(crate) unstored: BTreeMap<Index, FlushedBatches>,
     pub(crate) exemplar_queue: Arc<ExemplarQueue>,
-    /// Whether exemplars may add only a share to the bytes of the batches.
+    /// Whether the exemplars that are sent are limited to a share of the batches' bytes. That is so
+    /// if the shards are reached over the network.
     pub(crate) limits_exemplars: bool,
 }
 
@@ -341,7 +344,8 @@ impl Sequencer {
         }
     }
 
-    /// Moves the next flush forward if an early one is due before it, or the disk is full.
+    /// Reschedules the timer `flush_due` to an earlier time if an early flush is due before it, or
+    /// if the disk is full.
     fn bring_forward(&self, flush_due: Pin<&mut Sleep>) {
         let space_due = self.reserve.is_disk_full().then(|| Instant::now() + FREE_SPACE_EVERY);
         let due = self.early_flush_due.into_iter().chain(space_due).min();
@@ -506,8 +510,9 @@ impl Sequencer {
         }
     }
 
-    /// Tells the table of groups how much memory is left: beyond it, spans of new groups count in
-    /// an overflow group. The memory of open windows is as of the last observation.
+    /// Tells the group table its memory limit, and how much of it the open windows and the totals
+    /// use. Beyond the limit, spans of new groups count in an overflow group. The memory of open
+    /// windows is as of the last measurement.
     fn limit_groups(&mut self) {
         let other_bytes =
             self.journal_state.flushed_groups_bytes() + self.metrics.open_bytes.get() as usize;

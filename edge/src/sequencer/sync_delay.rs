@@ -14,10 +14,11 @@ use std::time::Duration;
 const MIN_DELAY: Duration = Duration::from_millis(10);
 /// The longest delay for which a request waits for others to share its sync.
 const MAX_DELAY: Duration = Duration::from_millis(30);
-/// The number of requests in a sync from which its cost no longer matters.
+/// The number of waiting requests at which the journal is synced without a delay, because the cost
+/// of a sync per request is then small.
 const ENOUGH_REQUESTS: usize = 8;
-/// The maximum number of undelayed syncs between two attempts at a delay, while delays gain
-/// nothing.
+/// The maximum number of syncs that begin without a delay before a delay is tried again. It limits
+/// the backoff after delays during which no further requests kept arriving.
 const MAX_SKIPPED: u32 = 256;
 /// The maximum number of times that the sequencer yields to other tasks before an undelayed sync.
 const MAX_YIELDS: u32 = 4;
@@ -29,7 +30,8 @@ pub(super) struct SyncDelay {
     delay: Duration,
     /// The number of syncs that begin at once before the next delay.
     to_skip: u32,
-    /// The number of syncs that will begin at once after the next delay, if that gains nothing.
+    /// The current backoff: the number of syncs that will begin without a delay, if the next delay
+    /// gathers no steady flow of requests.
     penalty: u32,
 }
 
@@ -48,8 +50,8 @@ impl SyncDelay {
         is_due.then_some(self.delay)
     }
 
-    /// Adapts the delay after one has ended with `requests` waiting requests, of which the last
-    /// arrived `silence` ago.
+    /// Adapts the delay before future syncs to how useful the last one was. It has ended with
+    /// `requests` waiting requests, of which the last arrived `silence` ago.
     pub(super) fn ended(&mut self, requests: usize, silence: Duration) {
         // Twice the average time between two requests, and half of the delay at most.
         if requests > 1 && silence <= 2 * self.delay / requests.max(4) as u32 {

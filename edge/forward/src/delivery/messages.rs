@@ -17,16 +17,17 @@ use crate::message::gzip;
 use crate::message::pieces::Pieces;
 use crate::queue::{Bookmark, Plan};
 
-/// The size of a round's messages at which no further one is added, in bytes.
+/// The size limit of one round of sending, in bytes. Once its messages have reached this size, no
+/// further message is added.
 const ROUND_BYTES: usize = 2 << 20;
 /// The maximum size to which edits may grow one request, in bytes. It limits the work that a
 /// hostile request causes.
 const MAX_EDITED_BYTES: usize = 96 << 20;
-/// The maximum size of a resource with its scope, in bytes, if they have to be edited again for
-/// each piece of a request.
+/// The maximum size of a resource with its scope, in bytes, if a request is split for a destination
+/// with edits. Each piece repeats them, so they are edited again for each.
 const MAX_EDITED_COMMON_BYTES: usize = 4 << 20;
 
-/// The builder that collects the steps of one round.
+/// A builder that turns queue entries into the messages of one round of sending.
 struct Messages<'a> {
     destination: &'a Destination,
     steps: Vec<Step>,
@@ -51,7 +52,8 @@ pub(super) fn max_bytes(destination: &Destination) -> usize {
     ROUND_BYTES + destination.message_bytes
 }
 
-/// Returns the steps for as much of the input as fits into a round.
+/// Turns the queue entries in `input` into messages for a destination, as many as fit into one
+/// round. Each step has one message, and the counts of its kept and dropped items.
 pub(super) fn prepare(destination: &Destination, plan: &Plan, input: &Input) -> Vec<Step> {
     let mut messages = Messages { destination, steps: Vec::new(), bytes: 0 };
     let end = Bookmark::at(input.end);
@@ -73,8 +75,8 @@ pub(super) fn prepare(destination: &Destination, plan: &Plan, input: &Input) -> 
 }
 
 impl Messages<'_> {
-    /// Adds the steps for an entry, beginning at `at`. Returns `true` if the entry is finished, and
-    /// `false` if it needs another round.
+    /// Turns a queue entry into messages, beginning at the position `at`, and adds them to the
+    /// round. Returns `true` if the entry is finished, and `false` if it needs another round.
     fn add_entry(&mut self, entry: &Entry, mut at: Bookmark) -> bool {
         let end = Bookmark::at(at.index.next());
         if at.offset == 0
@@ -131,8 +133,9 @@ impl Messages<'_> {
         Some(self.finish(entry, draft, end))
     }
 
-    /// Edits the pieces from `at` on, and collects them in `draft` until that makes a message.
-    /// Returns `false` if the round is full before the last piece.
+    /// Splits an entry's request into pieces from `at` on, applies the destination's edits to each,
+    /// and collects them in `draft` until that is large enough for a message. Returns `false` if
+    /// the round is full before the last piece.
     fn add_pieces(
         &mut self,
         entry: &Entry,

@@ -15,7 +15,8 @@ use crate::record_log::RecordReader;
 const JOINED_BYTES: usize = 1000 << 10;
 /// The maximum number of entries that a round reads, including those for other destinations.
 const ROUND_ENTRIES: usize = 4096;
-/// The bytes after which a round reads no further entry, including those for other destinations.
+/// The number of bytes that one round reads from the queue before it stops. Entries for other
+/// destinations count too.
 const ROUND_READ_BYTES: usize = 2 << 20;
 
 /// The entries that one round has read for its destination: one, or several that can be joined, or
@@ -27,8 +28,8 @@ pub(super) struct Input {
 }
 
 impl Input {
-    /// Reads from the start of a plan, at which `reader` has to be. Returns `None` if the first
-    /// request has more than `max_bytes`.
+    /// Reads the queue entries for one round, beginning at `plan.start`, where `reader` has to be
+    /// positioned. Returns `None` if the first request has more than `max_bytes`.
     pub(super) async fn read(
         reader: &mut RecordReader,
         plan: &Plan,

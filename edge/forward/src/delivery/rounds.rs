@@ -23,14 +23,17 @@ use crate::destination_metrics::DropReason;
 use crate::queue::{Attempt, Cursor, Plan, TenantQueue};
 use crate::record_log::RecordReader;
 
-/// How long a sender that has caught up waits for more entries to join.
+/// How long a sender that has caught up with its queue waits for more entries, so that it can join
+/// them in one message.
 const LINGER: Duration = Duration::from_millis(100);
 /// The number of consecutive retries that a sender makes without a rate limit. Further ones share a
 /// rate limit with those of the other senders that keep failing.
 const FREE_RETRIES: u32 = 2;
-/// The time from which a failed request counts as slow. Its retry may hold a slot for as long.
+/// The duration at or above which a failed request counts as slow. Retries of such requests are
+/// limited separately, because each may hold a concurrency slot for as long again.
 const SLOW_FAILURE: Duration = Duration::from_secs(1);
-/// How long new settings wait for the responses to requests that were sent with the old ones.
+/// How long a sender waits for the responses to its requests in flight, before it switches to a
+/// destination's new settings.
 const FINISH_WITHIN: Duration = Duration::from_secs(10);
 
 /// The sending loop of one sender, which lasts until the settings of its destination change.
@@ -40,15 +43,17 @@ pub(super) struct Rounds<'a> {
     pub(super) scheduler: &'a Arc<Scheduler>,
     pub(super) workspace: &'a Workspace,
     pub(super) access: &'a Access,
-    /// Whether the settings are out of date, so that no further message may be sent with them.
+    /// True once the destination's settings have changed, so that no further message may be sent
+    /// with the old ones.
     pub(super) is_ending: AtomicBool,
 }
 
 /// The rounds that are being sent.
 type InFlight<'a> = FuturesUnordered<BoxFuture<'a, Result<(), Failure>>>;
 
-/// A prepared round: its messages, its batch in the queue, and its slot and memory. `attempt` is
-/// dropped before `grant`, so that the next round begins with what is left of the batch.
+/// One round of sending that is ready to go: its messages, the batch of queue entries that they
+/// come from, and its concurrency slot and memory. `attempt` is dropped before `grant`, so that the
+/// next round begins with what is left of the batch.
 struct Round {
     steps: Vec<Step>,
     attempt: Attempt,
@@ -62,7 +67,8 @@ type KeptReader = Option<(RecordReader, Permit)>;
 #[derive(Default)]
 struct Failure {
     retry_after: Option<Duration>,
-    /// Whether the destination has answered for earlier messages of the round.
+    /// Whether the destination had responded to earlier messages of the round before this failure.
+    /// If so, the backoff is reset.
     has_progressed: bool,
     is_slow: bool,
 }
@@ -169,8 +175,9 @@ impl Rounds<'_> {
         }
     }
 
-    /// The maximum number of unfinished batches. It is one more than there are slots, so that the
-    /// sender is already waiting when one of its rounds ends, and competes for that slot.
+    /// The maximum number of batches that this sender may have begun and not finished. It is the
+    /// destination's concurrency plus one, so that the sender is already waiting when one of its
+    /// rounds ends, and competes for the freed slot.
     fn window(&self) -> usize {
         self.scheduler.destination.concurrency + 1
     }
@@ -189,8 +196,9 @@ impl Rounds<'_> {
         self.prepare(grant, kept).await
     }
 
-    /// Reads entries and prepares a round from them. Returns `None` if the entries are gone, or if
-    /// the grant is small and the round needs more.
+    /// Reads the next entries from the queue, and turns them into the messages of one round.
+    /// Returns `None` if the entries were evicted, or if `grant` has only the memory for a small
+    /// round and this one needs more.
     async fn prepare(
         &self,
         mut grant: Grant,

@@ -39,13 +39,15 @@ pub(crate) struct Scheduler {
     pub(super) retries: RetryLimits,
 }
 
-/// The memory for messages in flight, of which each scheduler has an equal part.
+/// The memory budget for the messages in flight to all destinations. It counts the destinations'
+/// schedulers, since each gets an equal part.
 #[derive(Default)]
 pub(crate) struct MessageMemory {
     schedulers: Gauge,
 }
 
-/// A slot, and the memory of one round. Both are freed when it is dropped.
+/// A permit to send one round to a destination: a concurrency slot, and the memory for the round's
+/// messages. Both are freed when it is dropped.
 pub(super) struct Grant {
     scheduler: Arc<Scheduler>,
     tenant: Tenant,
@@ -62,8 +64,9 @@ struct Resources {
 #[derive(Default)]
 struct State {
     used: Resources,
-    /// The highest `sent_bytes` at which a slot was given out. A tenant that begins to wait starts
-    /// from here, so it cannot save up while it is idle.
+    /// The virtual time of the fair queueing: the highest `sent_bytes` that a tenant had when it
+    /// was given a slot. A tenant that begins to wait starts from here, so it cannot save up credit
+    /// while it is idle.
     virtual_bytes: u64,
     tenants: BTreeMap<Tenant, TenantState>,
 }
@@ -72,12 +75,13 @@ struct State {
 struct TenantState {
     held: Resources,
     sent_bytes: u64,
-    /// Whether the tenant has to leave capacity for others.
+    /// Whether other tenants use the destination too, so that this one may hold only a share of its
+    /// slots and memory.
     is_shared: bool,
     waiting: VecDeque<Waiter>,
 }
 
-/// The memory that a waiter needs beside its slot.
+/// The memory that a sender asks for when it waits for a concurrency slot.
 #[derive(Clone, Copy)]
 pub(super) enum Need {
     /// The waiter has its memory already.
@@ -118,7 +122,8 @@ impl Scheduler {
         answered.await.expect(ANSWERED)
     }
 
-    /// Changes the state of a tenant and the sum over all, and then serves those that wait.
+    /// Applies `change` to a tenant's state and to the resources that all tenants hold together,
+    /// and then grants free slots to waiting senders.
     fn change(
         self: &Arc<Self>,
         tenant: &Tenant,
@@ -171,13 +176,14 @@ impl Drop for Scheduler {
 }
 
 impl Grant {
-    /// Whether the memory is from the reserve, and so only enough for a small round.
+    /// Whether the granted memory comes from the destination's reserve, and so is only enough for a
+    /// round of up to `SMALL_ROUND_BYTES`.
     pub(super) fn is_small(&self) -> bool {
         self.held.reserve_bytes > 0
     }
 
-    /// Replaces the granted memory by the size that the messages have. Returns `false` if they are
-    /// too large for the reserve.
+    /// Adjusts the granted memory to `bytes`, the actual size of the round's messages. Returns
+    /// `false` if the grant comes from the reserve and they are too large for a small round.
     pub(super) fn try_set_bytes(&mut self, bytes: usize) -> bool {
         let bytes = bytes as u64;
         if !self.is_small() {
@@ -233,8 +239,9 @@ impl TenantState {
         self.held.bytes > 0 || self.held.reserve_bytes > 0
     }
 
-    /// The position of the first waiter that can be served, and what it gets. A tenant whose
-    /// requests hang leaves half of the slots to the others.
+    /// Finds the first of this tenant's waiting senders that can be granted a slot now. Returns its
+    /// position in `waiting`, and the resources that it gets. A tenant whose requests hang leaves
+    /// half of the slots to the others.
     fn next_to_serve(
         &self,
         used: Resources,

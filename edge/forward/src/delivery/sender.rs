@@ -29,7 +29,8 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    /// Runs until the queue or the cursor is removed.
+    /// Sends the queue's entries to the cursor's destination, and follows changes of that
+    /// destination's settings. Returns when the queue or the cursor is removed.
     pub(crate) async fn run(self, mut schedulers: watch::Receiver<Schedulers>) {
         let mut last = None;
         loop {
@@ -48,8 +49,8 @@ impl Sender {
         }
     }
 
-    /// Waits until the cursor's destination is no longer `current`. Returns `false` if the queue is
-    /// removed first.
+    /// Waits until the settings of the cursor's destination change, which means that its scheduler
+    /// is no longer `current`. Returns `false` if the queue is removed first.
     async fn await_change(
         &self,
         schedulers: &mut watch::Receiver<Schedulers>,

@@ -30,7 +30,8 @@ pub(super) struct Items {
     pub(super) too_large: u64,
     pub(super) malformed: u64,
     pub(super) edit_failed: u64,
-    /// The reason for the last item that is malformed or could not be edited.
+    /// The error message for the last item that was dropped as malformed, or because it could not
+    /// be edited.
     pub(super) failure: String,
 }
 
@@ -61,7 +62,7 @@ impl Items {
         self.kept + self.dropped().iter().map(|(_, count, _)| count).sum::<u64>()
     }
 
-    /// The items that are not kept, each number with its reason and its explanation.
+    /// The numbers of dropped items by reason, each with the text that explains the drop to users.
     pub(super) fn dropped(&self) -> [(DropReason, u64, &str); 4] {
         [
             (DropReason::Filtered, self.filtered, ""),

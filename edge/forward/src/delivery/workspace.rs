@@ -6,11 +6,13 @@ use tributary_runtime::{Budget, NamedBudget, Permit, Share};
 /// The largest request, with and without compression, that is prepared in a small slot.
 const SMALL_REQUEST_BYTES: usize = 4 << 20;
 const SMALL_SLOTS: usize = 4;
-/// The number of senders that may keep what they have read ahead, which is 256 KiB each.
+/// The maximum number of senders that may keep their queue reader's read-ahead buffer between two
+/// rounds. Each buffer takes 256 KiB.
 const READ_AHEADS: usize = 32;
 
-/// The slots in which all senders prepare their rounds. Tenants get them by fair queueing, and
-/// large requests have a slot of their own, so they delay no others.
+/// Limits how many rounds all senders read and edit at the same time, and so the memory that this
+/// takes. Each round needs a slot. Tenants get slots by fair queueing, and large requests have a
+/// slot of their own, so they delay no others.
 pub(crate) struct Workspace {
     small: Budget<Tenant>,
     large: Budget<Tenant>,

@@ -20,8 +20,8 @@ use super::keys::{BODY, KeyLengths};
 use super::mask::MaskSelection;
 use super::value::{ENTRY_KEY, ENTRY_VALUE, ItemError, ValueEdits, max_end, put_fields};
 
-/// The way from a protobuf message down to its items: for each level, the numbers of the fields
-/// that lead to them.
+/// The protobuf field numbers that lead from a message down to its items, such as spans or data
+/// points. Each element has the possible numbers at one nesting level.
 type Path = &'static [&'static [u32]];
 
 const TO_ITEMS: Path = &[&[1], &[2], &[2]];
@@ -143,8 +143,9 @@ impl<'a> Editor<'a> {
         .map(drop)
     }
 
-    /// Returns whether the message that `write` writes is kept. If `write` fails, the items below
-    /// the message are counted as failed, and the caller has to remove what was written.
+    /// Runs `write`, which writes an edited copy of `message`, and returns whether that copy is
+    /// kept. If editing fails, the items below the message are counted as failed, and the caller
+    /// has to remove what was written.
     fn or_drop(
         &self,
         message: &[u8],
@@ -260,8 +261,9 @@ impl<'a> Editor<'a> {
         Ok(())
     }
 
-    /// The edits for the value in a field that has these keys. Returns `None` if the value can be
-    /// copied without being read.
+    /// Returns the masks and the truncation that apply to the value in `field`. `keys` are its
+    /// attribute's keys before and after renaming, or the key of a log body. Returns `None` if the
+    /// value can be copied without being read.
     fn value_edits(&self, out: &[u8], field: Field, keys: &[&[u8]]) -> Option<ValueEdits<'a>> {
         let keep_bytes = self.edits.keep_bytes(keys);
         if !self.has_masks && field.value.len() <= keep_bytes {

@@ -22,8 +22,9 @@ pub struct Edits {
     pub drop: Vec<Filter>,
     pub attributes: AttributeEdits,
     pub masks: Masks,
-    /// The maximum length of each text in a value, in bytes, by the key of its attribute. If
-    /// several names select a key, the most specific one counts.
+    /// The length in bytes to which each text in an attribute's value is truncated, by attribute
+    /// key. A key may end with `*`. If several entries match an attribute, the most specific one
+    /// applies.
     pub truncate: BTreeMap<String, usize>,
 }
 
@@ -54,14 +55,16 @@ impl Edits {
         self.truncate.keys().map(String::as_str).filter(|name| !is_valid_name(name))
     }
 
-    /// The lengths of the keys whose attributes may change outside a resource, apart from masks.
+    /// The lengths of the attribute keys that are removed, hashed, renamed or truncated. Outside a
+    /// resource, and without masks, an attribute whose key has another length is copied unchanged.
     pub(super) fn edited_keys(&self) -> KeyLengths {
         let AttributeEdits { remove, hash, rename, .. } = &self.attributes;
         let renamed = rename.keys().chain(rename.values());
         KeyLengths::from_names(remove.iter().chain(hash).chain(renamed).chain(self.truncate.keys()))
     }
 
-    /// The size to which the value with these keys is truncated.
+    /// The length in bytes to which the texts of an attribute with one of these keys are truncated,
+    /// or `usize::MAX` if they are not.
     pub(super) fn keep_bytes(&self, keys: &[&[u8]]) -> usize {
         let selecting = self.truncate.iter().filter(|(name, _)| selects(name, keys));
         let most_specific = selecting.max_by_key(|(name, _)| (!name.ends_with('*'), name.len()));
@@ -99,7 +102,7 @@ impl AttributeEdits {
         self.rename.values().any(|new| new.as_bytes() == key) && self.renamed(key).is_none()
     }
 
-    /// The keys that the attributes of a message are renamed to.
+    /// The new keys of those attributes in the field `number` of `message` that are renamed.
     pub(super) fn new_keys(&self, message: &[u8], number: u32) -> BTreeSet<&[u8]> {
         let mut keys = BTreeSet::new();
         keys.extend(

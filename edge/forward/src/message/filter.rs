@@ -51,12 +51,14 @@ struct Pattern {
 /// A filter for the items of one resource, whose attributes it reads only once.
 pub(crate) struct ResourceFilter<'a> {
     filter: &'a Filter,
-    /// For each of the filter's attributes, whether that of the resource matches.
+    /// For each attribute condition of the filter, whether the resource has an attribute that
+    /// matches it.
     in_resource: Vec<bool>,
 }
 
 impl Filter {
-    /// The conditions of a policy that have regular expressions.
+    /// Builds a filter from those conditions of a sampling policy that are regular expressions: the
+    /// span name, the service and the attributes.
     pub(crate) fn from_policy(policy: &SamplingPolicy) -> Result<Self, regex::Error> {
         let service = policy.service.clone().map(|service| ("service.name".into(), service));
         let attributes = policy.attributes.clone().into_iter().chain(service);

@@ -27,7 +27,8 @@ impl KeyLengths {
     }
 }
 
-/// Whether a name selects one of the keys. A renamed attribute has its old key and its new one.
+/// Whether `name`, which is a key or a prefix followed by `*`, matches one of `keys`. There are two
+/// keys for a renamed attribute: its old one and its new one.
 pub(super) fn selects(name: &str, keys: &[&[u8]]) -> bool {
     keys.iter().any(|key| match name.strip_suffix('*') {
         Some(prefix) => key.starts_with(prefix.as_bytes()),

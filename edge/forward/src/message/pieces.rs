@@ -6,7 +6,8 @@ use bytes::Bytes;
 use tributary_otlp::fields::{fields, put_nested};
 use tributary_otlp::wire::BrokenWire;
 
-/// The fields that lead from a request to its items.
+/// The protobuf field numbers that lead from an OTLP request to its items: through the block of a
+/// resource, and the block of a scope.
 const PATH: [u32; 3] = [1, 2, 2];
 /// The maximum size of the key and the length of a field in `PATH`, in bytes.
 const FRAME_BYTES: usize = 6;
@@ -20,7 +21,8 @@ const FRAME_BYTES: usize = 6;
 pub(crate) struct Pieces<'a> {
     request: &'a [u8],
     max_common_bytes: usize,
-    /// The request, and the blocks of the resource and the scope that are being divided.
+    /// The stack of nested messages that are being divided: the request, then the block of the
+    /// current resource, then that of the current scope.
     levels: Vec<Level>,
 }
 
@@ -33,11 +35,12 @@ pub(crate) struct Piece {
 #[derive(Clone)]
 struct Level {
     common: Bytes,
-    /// The fields that are still to come, as offsets in the request.
+    /// The byte range in the request of this message's fields that have not been divided yet.
     rest: Range<usize>,
 }
 
-/// A field on the path to the items, as offsets in the request.
+/// The byte ranges in the request of one nested message: the block of a resource, the block of a
+/// scope, or an item.
 struct Child {
     whole: Range<usize>,
     value: Range<usize>,
@@ -74,7 +77,8 @@ impl<'a> Pieces<'a> {
         (0..self.levels.len()).all(|depth| self.children(depth).next().is_none())
     }
 
-    /// The next piece, which has at most `limit_bytes` unless it is one item.
+    /// Splits off the next piece of the request, which has at most `limit_bytes` unless it is a
+    /// single item. Returns `None` at the end of the request.
     pub(crate) fn take(&mut self, limit_bytes: usize) -> Result<Option<Piece>, BrokenWire> {
         while let Some(depth) = self.levels.len().checked_sub(1) {
             let has_items = depth + 1 == PATH.len();
@@ -107,7 +111,8 @@ impl<'a> Pieces<'a> {
         Ok(None)
     }
 
-    /// Writes the levels from `depth` on, with the children of the last one up to the offset `end`.
+    /// Encodes a piece into `out`: the common fields of each nesting level from `depth` on, and the
+    /// children of the innermost level up to the offset `end`.
     fn put(&self, out: &mut Vec<u8>, depth: usize, end: usize) -> Result<(), BrokenWire> {
         out.extend_from_slice(&self.levels[depth].common);
         if depth + 1 < self.levels.len() {
@@ -119,7 +124,9 @@ impl<'a> Pieces<'a> {
         Ok(())
     }
 
-    /// Begins to divide a message, unless its common fields are too large.
+    /// Descends into the nested message at this byte range, so that its children are divided next.
+    /// If its common fields would exceed `max_common_bytes`, the message is skipped, and its items
+    /// are dropped.
     fn enter(&mut self, message: Range<usize>) -> Result<(), BrokenWire> {
         let number = PATH[self.levels.len()];
         let free_bytes = self.max_common_bytes - self.common_bytes();
@@ -150,7 +157,8 @@ impl<'a> Pieces<'a> {
         self.children(depth).next().transpose()
     }
 
-    /// The children that are still to come in a level.
+    /// The remaining children of the message at nesting level `depth`: blocks of resources, blocks
+    /// of scopes, or items.
     fn children(&self, depth: usize) -> impl Iterator<Item = Result<Child, BrokenWire>> {
         let rest = self.levels[depth].rest.clone();
         let mut end = rest.start;

@@ -91,8 +91,8 @@ pub(crate) fn each_span<R>(
     })
 }
 
-/// Returns a request with the spans for which `select` has a threshold. Each has that threshold in
-/// its trace state. Without any, the request is empty.
+/// Copies a trace request, keeping only the spans for which `select` returns a sampling threshold.
+/// That threshold is written to each span's trace state. If no span is kept, the result is empty.
 pub(crate) fn select_spans(
     request: &[u8],
     mut select: impl FnMut(&Span) -> Option<Threshold>,

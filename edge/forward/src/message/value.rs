@@ -21,7 +21,8 @@ const DOUBLE: Key = Key::new(4, FIXED64);
 const ARRAY: Key = Key::new(5, LENGTH);
 const MAP: Key = Key::new(6, LENGTH);
 const BYTES: Key = Key::new(7, LENGTH);
-/// The field of an array that has its values, and that of a map with its entries.
+/// The protobuf field number of the values in an `ArrayValue`, and of the entries in a
+/// `KeyValueList`.
 const ELEMENT: u32 = 1;
 pub(super) const ENTRY_KEY: u32 = 1;
 pub(super) const ENTRY_VALUE: u32 = 2;
@@ -41,7 +42,7 @@ pub(crate) enum ItemError {
 
 type Result<T = ()> = std::result::Result<T, ItemError>;
 
-/// The edits of one value.
+/// The masks and the truncation that apply to one attribute value or log body.
 #[derive(Clone, Copy)]
 pub(super) struct ValueEdits<'a> {
     pub(super) masks: MaskSelection<'a>,
@@ -53,14 +54,16 @@ pub(super) struct ValueEdits<'a> {
     pub(super) max_end: usize,
 }
 
-/// The position in `out` up to which a field that is appended now may grow.
+/// The length that `out` may reach when a masked copy of `field` is appended now. It limits how
+/// much the replacements of masks can add.
 pub(super) fn max_end(out: &[u8], field: Field) -> usize {
     let bytes = field.whole.len();
     out.len() + bytes + (GROWTH_FACTOR * bytes + GROWTH_BYTES).min(MAX_GROWTH_BYTES)
 }
 
 impl ValueEdits<'_> {
-    /// Writes a field whose content is an `AnyValue`, inside `depth` arrays and maps.
+    /// Appends a masked and truncated copy of a field that contains an `AnyValue`. `depth` is the
+    /// number of arrays and maps that enclose it.
     pub(super) fn put_value(self, out: &mut Vec<u8>, field: Field, depth: usize) -> Result {
         put_fields(out, field, |out, field| match field.key() {
             STRING => self.put_text(out, field),
@@ -88,7 +91,7 @@ impl ValueEdits<'_> {
         })
     }
 
-    /// Writes a field whose content is a text.
+    /// Appends a masked and truncated copy of a string field.
     pub(super) fn put_text(self, out: &mut Vec<u8>, field: Field) -> Result {
         self.put_string(out, field.key().field(), field.value).map(drop)
     }

@@ -22,7 +22,8 @@ pub(crate) struct Cursor {
     pub(crate) metrics: Arc<DestinationMetrics>,
     account: Arc<Account>,
     progress: Mutex<Progress>,
-    /// Wakes the sender when there may be a plan.
+    /// Wakes the sender when there may be entries to send: after an append, an eviction, or the end
+    /// of an attempt.
     changed: Notify,
     status: Mutex<Status>,
     pub(super) backlog_bytes: Gauge,
@@ -36,7 +37,8 @@ struct Status {
     is_removed: bool,
 }
 
-/// A batch in flight. If it is dropped before the batch is done, the rest is planned again.
+/// A guard for one attempt to send a batch of queue entries. If it is dropped before the batch is
+/// done, the rest of the batch is sent again later.
 pub(crate) struct Attempt {
     cursor: Arc<Cursor>,
     batch: Index,
@@ -88,7 +90,8 @@ impl Cursor {
         }
     }
 
-    /// Begins to send the entries of a plan before `read_end`, unless some were evicted meanwhile.
+    /// Marks the entries from `plan.start` up to `read_end` as in flight, and returns the guard for
+    /// that attempt. Returns `None` if some of them were evicted after the plan was made.
     pub(crate) fn begin(
         self: &Arc<Self>,
         plan: &Plan,
@@ -167,8 +170,8 @@ impl Cursor {
 }
 
 impl Attempt {
-    /// Records that the batch is done up to `next`, and that this has sent or dropped `items` more
-    /// items.
+    /// Records that the batch has been handled up to the position `next`. `items` is the number of
+    /// items that were sent or dropped since the last call.
     pub(crate) fn advance(&self, next: Bookmark, items: u64) {
         self.cursor.progress.lock().advance(self.batch, next, items);
     }

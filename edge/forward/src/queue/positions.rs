@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 use tributary_disk::{DiskError, Files};
 
-/// The positions in each queue, by the name of its folder.
+/// How far each destination has come in each forwarding queue, by the name of the queue's folder.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Positions(pub(super) BTreeMap<String, QueuePositions>);
 

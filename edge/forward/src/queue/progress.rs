@@ -34,7 +34,8 @@ pub(crate) struct Bookmark {
     pub(crate) offset: usize,
     /// The number of the entry's items before `offset`.
     pub(crate) items: u64,
-    /// The size that the next piece should have before its edits, learned from the pieces so far.
+    /// The size in bytes, before edits, of the next piece into which the entry's request is split.
+    /// It adapts to how large the earlier pieces were after their edits.
     pub(crate) piece_bytes: usize,
     /// The total size of the entry's pieces so far, after their edits. It limits the work for one
     /// entry.
@@ -61,8 +62,9 @@ struct Batch {
     may_join: bool,
     /// The number of the batch's items that were sent or dropped.
     settled_items: u64,
-    /// The number of the batch's items whose entries were evicted. Like `settled_items`, it counts
-    /// from the batch's beginning, so their difference is what an eviction has cost.
+    /// The number of the batch's items whose entries were evicted from the queue. Both this and
+    /// `settled_items` count from the batch's beginning, so any excess over `settled_items` is the
+    /// number of items that were lost unsent.
     evicted_items: u64,
 }
 
@@ -121,8 +123,9 @@ impl Progress {
         (self.has_unread() && self.batches.len() < window).then_some(new)
     }
 
-    /// Marks a batch as in flight, of which the sender has read the entries before `read_end`.
-    /// Returns the batch's end, or `None` if entries of the plan were evicted meanwhile.
+    /// Marks the planned batch as in flight. The sender has read its entries up to `read_end`.
+    /// Returns the batch's end index, which identifies it, or `None` if entries of the plan were
+    /// evicted meanwhile.
     pub(super) fn begin(
         &mut self,
         plan: &Plan,
@@ -154,8 +157,8 @@ impl Progress {
         Some(read_end)
     }
 
-    /// Records that a batch in flight is done up to `next`, and that this has sent or dropped
-    /// `items` more items.
+    /// Records that a batch in flight has been handled up to the position `next`. `items` is the
+    /// number of items that were sent or dropped since the last call.
     pub(super) fn advance(&mut self, batch: Index, next: Bookmark, items: u64) {
         let batch = self.batch(batch).expect(IN_FLIGHT);
         batch.next = next;
@@ -176,8 +179,9 @@ impl Progress {
         lost
     }
 
-    /// Gives up all entries before `end`. `entries` has the index and the number of items of those
-    /// that are for the destination. Returns the items that are lost, without those in flight.
+    /// Skips all entries before `end`, because they are evicted from the queue. `entries` has the
+    /// index and the number of items of those that are for the destination. Returns the number of
+    /// items that are lost, not counting those in flight.
     pub(super) fn evict(&mut self, entries: &[(Index, u32)], end: Index) -> u64 {
         let items_in = |range: Range<Index>| -> u64 {
             let inside = entries.iter().filter(|(index, _)| range.contains(index));
@@ -215,7 +219,8 @@ impl Batch {
         !self.is_in_flight && self.next.index < self.entries.end
     }
 
-    /// Skips the entries that were evicted, and returns the items that are lost by that.
+    /// Moves the batch's position past its evicted entries, and returns the number of unsent items
+    /// that they had.
     fn settle_evicted(&mut self) -> u64 {
         if self.next.index >= self.entries.start {
             return 0;

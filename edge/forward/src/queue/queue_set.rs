@@ -34,8 +34,8 @@ metric_specs! {
 
 /// Memory for the latest entries of all queues. Beyond it, entries are only on disk.
 const TAIL_BYTES: u64 = 8 << 20;
-/// The number of segments into which a queue's equal share of the limit is divided. More would make
-/// evictions finer, but each is an open file.
+/// The number of segments per queue, if all queues share the disk limit equally. It determines the
+/// segment size. More segments would make evictions finer, but each is an open file.
 const SEGMENTS_PER_SHARE: u64 = 8;
 
 /// A cursor that needs a sender, with its queue.
@@ -52,7 +52,8 @@ pub(crate) struct QueueSet {
     queues: Mutex<BTreeMap<QueueKey, Arc<TenantQueue>>>,
     totals: Arc<LogTotals>,
     next_number: AtomicU64,
-    /// Held while entries are read in order to drop them, so that one at a time is in memory.
+    /// A lock that allows only one eviction at a time. An eviction reads entries in order to count
+    /// their items, so the lock keeps only one such entry in memory.
     evicting: tokio::sync::Mutex<()>,
     /// The channel to the service that starts a sender for each new cursor. Each cursor is sent
     /// once, which limits its length.
@@ -114,7 +115,8 @@ impl QueueSet {
         backlogs
     }
 
-    /// Writes the positions, unless they equal those that are `stored`.
+    /// Saves each destination's position in each queue to disk, unless nothing has changed since
+    /// `stored`, the last saved state. Updates `stored`.
     pub(crate) async fn store_positions(&self, stored: &mut Positions) -> Result<(), DiskError> {
         let positions = Positions(
             self.all()

@@ -23,13 +23,14 @@ pub(crate) struct TenantQueue {
     account: Arc<Account>,
     metrics: Arc<MetricsByDestination>,
     state: Mutex<State>,
-    /// Held while the log changes, so that an eviction finds each entry in the cursors.
+    /// A lock that is held during each append, trim and eviction. So an eviction never meets an
+    /// entry that is in the log, but not yet in the cursors.
     changing: tokio::sync::Mutex<()>,
     is_closed: watch::Sender<bool>,
 }
 
 struct State {
-    /// The index of the first entry that the cursors do not know.
+    /// The index of the first log entry that has not been added to the destinations' cursors yet.
     next: Index,
     cursors: BTreeMap<String, Arc<Cursor>>,
 }
@@ -141,7 +142,8 @@ impl TenantQueue {
         self.log.trim(self.first_needed()).await
     }
 
-    /// Deletes the oldest segment, and counts what each destination lacks of it.
+    /// Deletes the queue's oldest segment. For each destination, the items in it that were not sent
+    /// yet are counted as dropped.
     pub(super) async fn evict_oldest_segment(&self) -> Result<(), LogError> {
         let _changing = self.changing.lock().await;
         let end = self.log.end_of_segment(self.log.extent().first).await;
@@ -172,7 +174,8 @@ impl TenantQueue {
         self.is_closed.send_replace(true);
     }
 
-    /// The index of the oldest entry that a destination may lack.
+    /// The index of the oldest entry that may still have to be sent to a destination. Earlier
+    /// entries can be deleted.
     fn first_needed(&self) -> Index {
         let state = self.state.lock();
         let lacking = state.cursors.values().filter_map(|cursor| cursor.lacking());

@@ -29,15 +29,15 @@ const TRIM_EVERY: Duration = Duration::from_millis(500);
 const REMOVE_AFTER: Duration = Duration::from_secs(300);
 /// The number of queues that are written and synced at once. Each write blocks a thread.
 const WRITE_SLOTS: usize = 16;
-/// The bytes of a write for which it takes one slot, since it copies its entries. No write takes
-/// more than half of all slots.
+/// A write takes one of the `WRITE_SLOTS` for each this many bytes, since it copies its entries in
+/// memory. No write takes more than half of all slots.
 const SLOT_BYTES: usize = 1 << 20;
 
 /// The writers of all queues.
 pub(crate) struct Writers {
     queues: Arc<QueueSet>,
-    /// The channel to each queue's writer. The receivers' memory for bodies limits their length,
-    /// because each element holds a body.
+    /// The channel to each queue's writer. The channels are unbounded, but each element holds a
+    /// request body, so the receivers' memory budget for bodies limits their length.
     inboxes: Mutex<BTreeMap<QueueKey, mpsc::UnboundedSender<Append>>>,
     pub(crate) slots: Budget,
     new_tasks: mpsc::UnboundedSender<BoxFuture<'static, ()>>,
@@ -55,7 +55,8 @@ struct Writer {
 
 struct Append {
     addressed: AddressedEntry,
-    /// The request's body, which counts against the receivers' memory also if its client is gone.
+    /// The request's body. It is held only so that it counts against the receivers' memory budget
+    /// until the write ends, even if the client has disconnected.
     _body: Bytes,
     answer: oneshot::Sender<Result<(), IngestError>>,
 }

@@ -17,7 +17,7 @@ pub(crate) use reader::RecordReader;
 use tail::Tail;
 pub(crate) use tail::TailMemory;
 
-/// The size of the waiting requests that one group commit takes, in bytes.
+/// The size at which a group commit stops taking further waiting requests, in bytes.
 pub(crate) const APPEND_BYTES: usize = 4 << 20;
 /// The maximum size of a segment, in bytes. Disk space is freed by whole segments.
 pub(crate) const MAX_SEGMENT_BYTES: u64 = 8 << 20;
@@ -36,7 +36,8 @@ pub(crate) struct Extent {
     pub(crate) bytes: u64,
 }
 
-/// The sums over the logs that share a limit.
+/// The disk usage, the damage count and the memory budget that several logs share, such as all
+/// forwarding queues.
 #[derive(Default)]
 pub(crate) struct LogTotals {
     pub(crate) disk_bytes: Gauge,
@@ -82,8 +83,8 @@ impl RecordLog {
         Ok(first)
     }
 
-    /// Removes the segments that have only records below `before`. The last one stays until it has
-    /// half the size of a segment.
+    /// Deletes the segments whose records all have an index below `before`. The log's last segment
+    /// is deleted only once it has reached half of the segment size.
     pub(crate) async fn trim(&self, before: Index) -> Result<(), LogError> {
         let mut segments = self.segments.lock().await;
         let trimmed = segments.trim(before).await;
@@ -95,7 +96,8 @@ impl RecordLog {
         self.segments.lock().await.set_segment_bytes(segment_bytes);
     }
 
-    /// Frees the memory of the records that a reader which keeps up has read by now.
+    /// Drops the in-memory copies of records that are more than a second old. A reader that keeps
+    /// up has read them by then.
     pub(crate) fn expire_tail(&self) {
         self.tail.lock().expire();
     }

@@ -13,7 +13,8 @@ use super::RecordLog;
 pub(crate) struct RecordReader {
     log: Arc<RecordLog>,
     next: Index,
-    /// A reader of one segment, and the end of what it has.
+    /// The reader of the current segment file, and the index at which its records end. `None` while
+    /// no file is being read.
     files: Option<(LogReader, Index)>,
 }
 

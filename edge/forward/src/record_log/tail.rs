@@ -15,7 +15,8 @@ const KEEP_FOR: Duration = Duration::from_secs(1);
 /// The memory of a record beside its content, in bytes.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 
-/// The memory budget that the tails of several logs share. The default budget is zero.
+/// The memory budget that several logs share for the in-memory copies of their latest records. The
+/// default budget is zero.
 #[derive(Default)]
 pub(crate) struct TailMemory {
     limit_bytes: u64,

@@ -11,7 +11,8 @@ use tributary_runtime::{Budget, Clock, Gauge, Permit};
 use super::waiting::Waiting;
 use crate::forwarding_handle::ForwardingHandle;
 
-/// How many large requests the samplers of all tenants release at once.
+/// The maximum number of large requests that the samplers of all tenants decompress and search for
+/// kept spans at the same time.
 const LARGE_REQUESTS: usize = 2;
 
 pub struct SamplerOptions {
@@ -59,8 +60,9 @@ impl Environment {
         if bytes >= LARGE_BYTES { Some(self.large_requests.acquire(1).await) } else { None }
     }
 
-    /// Whether, for disk space or memory, all tenants together use more than the fraction `part` of
-    /// the limit, and the tenant with the index `own` uses more than its equal share of that.
+    /// Whether a tenant uses too much disk space or memory for its waiting log, whose index is
+    /// `own`. That is so if all tenants together use more than the fraction `part` of a limit, and
+    /// this tenant uses more than its equal share of that fraction.
     pub(super) fn is_above(&self, part: f64, own: &Waiting) -> bool {
         let Environment { options, usage, .. } = self;
         let exceeds = |own: u64, total: &Gauge, limit: u64| {
@@ -72,8 +74,8 @@ impl Environment {
 }
 
 impl Usage {
-    /// Runs `change` on a tenant's index, and adds the resulting change in disk space and memory to
-    /// the totals.
+    /// Runs `change` on the in-memory index of a tenant's waiting log, and adds the resulting
+    /// change in disk space and memory to the totals of all tenants.
     pub(super) fn track<T>(
         &self,
         waiting: &mut Waiting,

@@ -14,13 +14,15 @@ use super::tenant::TenantSampler;
 use super::waiting::{MARGIN, Waiting};
 
 const SHARE_EVERY: Duration = Duration::from_secs(1);
-/// The delay between exchanges while either side has more than fits into one message.
+/// The delay between two exchanges of sampling decisions while the edge or the relay has more of
+/// them than fit into one message.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) const ALONE: &str =
     "tail sampling decides alone, so traces that also reach other edges may be incomplete";
 
-/// Exchanges a tenant's decisions with the relay at intervals. Never returns.
+/// Periodically sends this edge's sampling decisions for a tenant to the relay on the cores, and
+/// fetches those of other edges. Never returns.
 pub(super) async fn run(sampler: &TenantSampler) {
     let mut has_more = false;
     let mut has_warned = false;
@@ -84,8 +86,9 @@ async fn share(sampler: &TenantSampler) -> Result<bool, String> {
     Ok(answer.relay == relay && !answer.has_more && own.len() < max_decisions)
 }
 
-/// The decisions in the relay's response that are new to this edge. A new relay repeats old ones,
-/// which would take memory for another wait.
+/// Returns the sampling decisions in the relay's response that are new to this edge. After a change
+/// of the relay, old decisions are repeated, and would otherwise take memory for another `wait` of
+/// the tenant.
 fn new_decisions(sampler: &TenantSampler, answer: &SharedDecisions) -> Vec<Decision> {
     let now = sampler.environment.options.clock.now();
     let wait = sampler.policies().config.wait.to_millis();

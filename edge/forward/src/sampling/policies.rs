@@ -58,9 +58,12 @@ impl Policies {
         self.baseline.min(Threshold::from_probability(self.spans_per_second as f64 / rate.max(1.0)))
     }
 
-    /// Applies the policies to the spans of a request, and returns which traces are kept. `rate` is
-    /// the spans per second of all edges. The threshold of a budget differs between edges and over
-    /// time, so it is not a baseline: each trace that passes it gets a decision.
+    /// Applies the sampling policies to the spans of a request, and returns which traces are kept.
+    /// `rate` is the spans per second of all edges.
+    ///
+    /// The threshold that follows from a `spans_per_second` budget differs between edges and over
+    /// time. So it is not part of the baseline, which all edges compute alike: each trace that
+    /// passes only this threshold gets a decision, which is shared with the other edges.
     pub(crate) fn apply(
         &self,
         request: &[u8],

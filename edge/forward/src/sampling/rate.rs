@@ -8,9 +8,11 @@ const SMOOTHING_S: f64 = 5.0;
 
 #[derive(Default)]
 pub(super) struct SpanRate {
-    /// The rate of this edge after its last request, and the time of that.
+    /// The moving average of the tenant's spans per second at this edge as of its last request, and
+    /// the time of that request.
     own: Option<(f64, Instant)>,
-    /// The rate of the other edges. It stays as it was while the relay cannot be reached.
+    /// The tenant's spans per second at all other edges, as the relay has last reported it. It
+    /// stays as it was while the relay cannot be reached.
     pub(super) other_edges: f64,
 }
 

@@ -23,13 +23,15 @@ pub(crate) struct Decision {
     pub(crate) threshold: Threshold,
 }
 
-/// The part of a record that is also in memory.
+/// The part of a waiting log's record that is also kept in memory: everything but the request
+/// itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Summary {
     /// Whether the record comes from this edge, and not from the relay.
     pub(crate) is_own: bool,
     pub(crate) time: Timestamp,
-    /// The tenant's baseline when the request arrived.
+    /// The tenant's baseline when the request arrived: the sampling threshold of its policy without
+    /// conditions. A trace that passes it is kept without a decision.
     pub(crate) baseline: Threshold,
     pub(crate) decisions: Vec<Decision>,
     /// The [`hash`] of each trace in the request that has not passed the baseline.
@@ -39,7 +41,8 @@ pub(crate) struct Summary {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) summary: Summary,
-    /// The request, with the sampled destinations that there were when it arrived.
+    /// The trace request, addressed to the destinations with tail sampling that existed when it
+    /// arrived. `None` in a record that has only decisions.
     pub(crate) request: Option<AddressedEntry>,
 }
 

@@ -24,23 +24,27 @@ use crate::message::span::select_spans;
 use crate::message::split;
 use crate::record_log::{APPEND_BYTES, RecordLog, RecordReader};
 
-/// The interval between two rounds. A request is read once for all decisions of a round.
+/// The usual interval between two release rounds, each of which copies the spans of kept traces to
+/// the forwarding queue. A round reads a request only once, however many of its traces were
+/// decided.
 const ROUND_EVERY: Duration = Duration::from_secs(2);
-/// The pause after a round, as a multiple of the time that the round spent reading old requests
-/// again. With long traces that may be much of the log, and it then takes only a tenth of the time.
+/// The pause after a release round, as a multiple of the time that the round spent rereading older
+/// requests. With long traces a round may reread much of the log, and the pause limits that work to
+/// about a tenth of the time.
 const PAUSE_FACTOR: u32 = 10;
 const MAX_PAUSE: Duration = Duration::from_secs(20);
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The time after a start in which no record expires by age, so that the decisions can arrive that
 /// were made while the edge was down.
 const CATCH_UP: Duration = Duration::from_secs(60);
-/// The fraction of a limit above which records are evicted. The rest is for those that arrive until
-/// the next round.
+/// The fraction of the disk or memory limit above which the oldest records of waiting logs are
+/// evicted. The rest is headroom for the records that arrive until the next release round.
 const EVICT_ABOVE: f64 = 0.875;
 
 pub(super) const EVICTING: &str = "tail sampling ends the wait of spans early, so long traces may be incomplete: raise forwarding.tail_sampling_max_size or memory, or lower the tenant's tail_sampling.wait";
 
-/// Releases a tenant's kept spans in rounds, and deletes expired records. Never returns.
+/// Periodically copies the spans of a tenant's kept traces from its waiting log to the forwarding
+/// queue, and deletes expired records. Never returns.
 pub(super) async fn run(sampler: &TenantSampler) {
     let began = Instant::now();
     let mut pause = ROUND_EVERY;
@@ -67,7 +71,9 @@ pub(super) async fn run(sampler: &TenantSampler) {
     }
 }
 
-/// Runs one round, and returns the time that it has spent on the requests of earlier rounds.
+/// Runs one release round: copies the spans that are newly known to be kept from the waiting log to
+/// the forwarding queue. Returns the time that it has spent rereading requests that earlier rounds
+/// had read.
 async fn release(sampler: &TenantSampler, log: &Arc<RecordLog>) -> Result<Duration, LogError> {
     let (round, memory_bytes) = {
         let waiting = &sampler.state().waiting;
@@ -121,8 +127,9 @@ async fn release(sampler: &TenantSampler, log: &Arc<RecordLog>) -> Result<Durati
     Ok(reading_again)
 }
 
-/// The entries with those spans of a request that this round releases. There are several only if
-/// the thresholds make it too large.
+/// Builds queue entries with those spans of `request` that the current round releases for
+/// forwarding. There are several entries only if the sampling thresholds, which are added to the
+/// spans' trace states, make the request too large for one.
 fn kept_entries(
     sampler: &TenantSampler,
     new: &Range<Index>,
@@ -168,8 +175,9 @@ async fn forward(sampler: &TenantSampler, entries: Vec<AddressedEntry>) {
     .await;
 }
 
-/// Removes the records that exceed the limits, and with `by_age` those whose time was over at
-/// `now`.
+/// Removes the oldest released records from the index of a tenant's waiting log while it is near
+/// its disk or memory limit. With `by_age`, it also removes those that at `now` are older than the
+/// tenant's `wait` plus `MARGIN`.
 fn expire(sampler: &TenantSampler, now: Timestamp, by_age: bool) {
     let TenantSampler { tenant, environment, metrics, .. } = sampler;
     let waited_until = now - sampler.policies().config.wait.to_millis();

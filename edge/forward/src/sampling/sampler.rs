@@ -54,8 +54,9 @@ impl Sampler {
         Ok((Sampler { handle: handle.clone(), new_tasks }, handle))
     }
 
-    /// Runs until a shutdown is requested and the queue has what all edges have kept by then.
-    /// Spans that still wait stay on disk.
+    /// Runs the samplers of all tenants. After a shutdown is requested, it goes on until the
+    /// forwarding queue has the spans of the traces that any edge has kept by then. Spans that
+    /// still wait for a decision stay on disk.
     pub fn run(mut self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let mut tasks = TaskGroup::default();
@@ -73,8 +74,8 @@ impl Sampler {
 }
 
 impl SamplerHandle {
-    /// Keeps the traces of exemplars. The future ends when that is durable, and need not be
-    /// awaited.
+    /// Records the decision to keep these traces, to which exemplars link. The future ends when the
+    /// decisions are durable, and need not be awaited.
     pub fn keep_exemplars(
         &self,
         traces: BTreeMap<Tenant, Vec<[u8; 16]>>,

@@ -38,17 +38,18 @@ metric_specs! {
     Counter "tributary_tail_sampling_damaged_records_total" ["tenant"] => DAMAGED_RECORDS;
 }
 
-/// The time without a response from the relay after which an edge counts as disconnected. An
-/// election takes less.
+/// The time without a response from the relay after which an edge counts as disconnected. It is
+/// longer than a Raft election on the cores takes.
 const ALONE_AFTER: Duration = Duration::from_secs(10);
-/// How long health reports that spans were evicted.
+/// How long after spans were evicted from the waiting log the node's health still reports that as a
+/// problem.
 const REPORT_EVICTION_FOR: Duration = Duration::from_secs(60);
 
 pub(crate) struct TenantSampler {
     pub(super) tenant: Tenant,
     pub(super) environment: Arc<Environment>,
     pub(super) metrics: SamplerMetrics,
-    /// Ends the wait for the next round of the release.
+    /// Wakes the task that releases kept spans, so that its next round begins at once.
     pub(super) hurry: Notify,
     log: OnceCell<Arc<RecordLog>>,
     /// The channel to the writer of the waiting log. The receivers' memory for bodies limits its
@@ -70,7 +71,8 @@ pub(super) struct State {
     pub(super) last_in_step: Option<Instant>,
 }
 
-/// The fields of [`Waiting`] that do not follow from the log.
+/// The saved progress of a tenant's sampler: the fields of [`Waiting`] that a replay of the waiting
+/// log cannot restore.
 #[derive(Default, Serialize, Deserialize)]
 struct Progress {
     released: u64,
@@ -82,7 +84,8 @@ struct Progress {
 pub(super) struct Append {
     record: Record,
     encoded: [Bytes; 2],
-    /// The request's body, which counts against the receivers' memory also if its client is gone.
+    /// The request's body. It is held only so that it counts against the receivers' memory budget
+    /// until the write ends, even if the client has disconnected.
     _body: Bytes,
     answer: oneshot::Sender<Result<(), IngestError>>,
 }
@@ -140,8 +143,9 @@ impl TenantSampler {
         self.append(Record { summary, request: None }, Bytes::new())
     }
 
-    /// Fails if the tenant's waiting log has reached its share of the disk or memory limit. Only
-    /// released records can be evicted, so that happens if the release does not keep up.
+    /// Fails if the tenant's waiting log has reached its share of the disk or memory limit. A
+    /// record can be evicted only after its kept spans were released to the forwarding queue, so
+    /// this happens if the release does not keep up.
     pub(super) fn check_capacity(&self) -> Result<(), IngestError> {
         if self.environment.is_above(1.0, &self.state().waiting) {
             self.hurry.notify_one();
@@ -152,7 +156,8 @@ impl TenantSampler {
         Ok(())
     }
 
-    /// The tenant's policies, or the last ones that it has had.
+    /// The tenant's current sampling policies. If the tenant registry no longer has any, the last
+    /// known ones are returned.
     pub(super) fn policies(&self) -> Arc<Policies> {
         let mut known = self.policies.lock();
         let registry = self.environment.options.access.tenant_registry();
@@ -169,7 +174,8 @@ impl TenantSampler {
         self.log.get_or_try_init(|| Box::pin(self.recover())).await
     }
 
-    /// Stores how far the release and the exchange have come.
+    /// Saves the sampler's progress to disk: `released`, the index up to which kept spans are in
+    /// the forwarding queue, and the positions in the exchange of decisions with the relay.
     pub(super) async fn store_progress(&self, released: Index) -> Result<(), LogError> {
         let Waiting { published: (Index(published), _), relay, relay_position, .. } =
             self.state().waiting;

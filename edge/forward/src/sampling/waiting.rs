@@ -13,10 +13,12 @@ use tributary_wal::Index;
 use super::record::{Decision, Summary, hash};
 use crate::message::span::{Span, TraceId};
 
-/// How much longer than the tenant's `wait` a record stays. A decision need not be repeated within
-/// this time, and it has time to reach the other edges.
+/// How much longer than the tenant's `wait` a record stays in the waiting log. This gives a
+/// decision time to reach the other edges, and a decision for the same trace need not be repeated
+/// within this time.
 pub(super) const MARGIN: Millis = Millis::from_secs(15);
-/// The memory of a record besides its lists, in bytes.
+/// The estimated memory of one record in the waiting log's index, without its lists of decisions
+/// and trace hashes, in bytes.
 const RECORD_BYTES: usize = 160;
 /// The memory of a kept trace in the table, in bytes. It has only one entry there, however many
 /// decisions keep it.
@@ -26,8 +28,8 @@ const KEPT_TRACE_BYTES: u64 = 76;
 pub(super) struct Waiting {
     records: VecDeque<Arc<WaitingRecord>>,
     kept: BTreeMap<TraceId, KeptTrace>,
-    /// The index of the first record that is not released. The forwarding queue has all spans that
-    /// earlier records keep.
+    /// The index of the first record that no release round has processed yet. All spans that are
+    /// kept because of earlier records are in the forwarding queue.
     pub(super) released: Index,
     /// The position up to which the current relay has this edge's decisions.
     pub(super) published: DecisionPosition,
@@ -35,7 +37,8 @@ pub(super) struct Waiting {
     published_earlier: DecisionPosition,
     /// The id of the relay that has responded last, or 0 if none has.
     pub(super) relay: u64,
-    /// The position in that relay up to which the log has the decisions of other edges.
+    /// The position in the current relay's list of decisions up to which those of other edges have
+    /// been written to the waiting log.
     pub(super) relay_position: u64,
     pub(super) memory_bytes: u64,
     pub(super) disk_bytes: u64,
@@ -66,13 +69,14 @@ struct KeptTrace {
 /// record's decisions before the position.
 pub(super) type DecisionPosition = (Index, usize);
 
-/// The input of one round of the release. It is a copy, so that requests need not wait while it is
-/// searched.
+/// A snapshot of the waiting log's index for one release round, which forwards the spans of kept
+/// traces. It is a copy, so that incoming requests need not wait while it is searched.
 pub(super) struct Round {
     /// The records that are new since the last round.
     pub(super) new: Range<Index>,
     records: Vec<Arc<WaitingRecord>>,
-    /// The hashes of the traces that the new records are the first to keep.
+    /// The hashes of the traces whose first decision is in the `new` records. Older requests are
+    /// searched for spans of these traces.
     decided: Vec<u32>,
 }
 
@@ -108,7 +112,8 @@ impl Waiting {
         self.records.push_back(Arc::new(record));
     }
 
-    /// Removes the oldest record, if it is released and `is_due`.
+    /// Removes the oldest record from the index, if a release round has processed it and `is_due`
+    /// returns true for it.
     pub(super) fn remove_oldest_if(
         &mut self,
         is_due: impl FnOnce(&Self, &Summary) -> bool,
@@ -129,7 +134,8 @@ impl Waiting {
         Some(record)
     }
 
-    /// The records that the log has to keep.
+    /// The range of record indexes that the waiting log must keep on disk. Earlier records can be
+    /// trimmed.
     pub(super) fn needed(&self) -> Range<Index> {
         let first = self.records.front().map_or(self.released, |oldest| oldest.index);
         first..self.records.back().map_or(first, |newest| newest.index.next()).max(self.released)
@@ -159,7 +165,7 @@ impl Waiting {
         (decisions, end)
     }
 
-    /// Notes that the relay has the own decisions before this position.
+    /// Records that the relay has received this edge's sampling decisions up to the position `end`.
     pub(super) fn set_published(&mut self, end: DecisionPosition) {
         let records = self.records_from(self.published.0);
         for record in records.take_while(|record| record.own_decisions_from(end).is_empty()) {
@@ -177,7 +183,8 @@ impl Waiting {
         self.relay_position = 0;
     }
 
-    /// The number of own decisions of a record that no relay has ever got.
+    /// The number of this edge's sampling decisions in `record` that were never published to any
+    /// relay.
     pub(super) fn never_published(&self, record: &WaitingRecord) -> usize {
         record.own_decisions_from(self.published.max(self.published_earlier)).len()
     }
@@ -195,8 +202,9 @@ impl Waiting {
         }
     }
 
-    /// Returns the sampling threshold for a span of `record` if the round with the `new` records
-    /// releases it, and otherwise `None`. A span that is kept is released in exactly one round.
+    /// Decides whether the release round that processes the `new` records forwards a span of
+    /// `record`. Returns the span's sampling threshold if so, and otherwise `None`. A span that is
+    /// kept is released in exactly one round.
     pub(super) fn releases(
         &self,
         new: &Range<Index>,

@@ -9,7 +9,7 @@ use crate::error::KafkaError;
 use crate::options::{ExporterOptions, Properties};
 use crate::source_status::SourceStatus;
 
-/// Whether this build has the binding.
+/// Whether this build includes the binding to librdkafka, and so supports Kafka.
 pub const IS_AVAILABLE: bool = false;
 
 pub fn check(_: &Properties) -> Result<(), KafkaError> {

@@ -27,7 +27,7 @@ use crate::error::KafkaError;
 use crate::options::Properties;
 use crate::source_status::SourceStatus;
 
-/// The id of a topic that the client does not know.
+/// The placeholder that librdkafka logs as a topic's id while it does not know that id.
 const NO_TOPIC_ID: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 /// The longest time without a response for which a broker counts as working. It responds to a fetch
 /// within half a second, and to a heartbeat every 3 seconds.
@@ -35,7 +35,8 @@ const MAX_SILENCE: Duration = Duration::from_secs(10);
 
 struct NativeConsumer(StreamConsumer<StatusReporter>);
 
-/// Passes on what librdkafka reports in the background.
+/// The consumer's librdkafka context. It passes the errors, statistics and rebalances that
+/// librdkafka reports in the background to the source's status.
 struct StatusReporter {
     /// The status that gets the reports. `close` replaces it by one that is never read, so that the
     /// reports of an old client cannot overwrite those of its successor.

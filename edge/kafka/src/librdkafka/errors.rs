@@ -20,7 +20,8 @@ pub(super) fn is_fatal(code: Code) -> bool {
     matches!(code, Code::FencedInstanceId | Code::Fatal)
 }
 
-/// Finds the cause of an error that lets data wait, and says what to check.
+/// Classifies an error code of librdkafka by its cause, and builds a message that tells users what
+/// to check.
 pub(super) fn explain(code: Code, detail: &str) -> ClientError {
     let (cause, advice) = match code {
         Code::Authentication | Code::SaslAuthenticationFailed | Code::SSL => {

@@ -11,7 +11,7 @@ use rdkafka::ClientConfig;
 use crate::error::KafkaError;
 use crate::options::Properties;
 
-/// Whether this build has the binding.
+/// Whether this build includes the binding to librdkafka, and so supports Kafka.
 pub const IS_AVAILABLE: bool = true;
 
 /// Checks that librdkafka accepts the properties. It opens no connection.

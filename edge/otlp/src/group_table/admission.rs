@@ -17,9 +17,9 @@ use crate::overflow::{OverflowLevel, overflow_group};
 
 /// The number of spans after which a new value of an exploding label counts as frequent.
 const FREQUENT_SPANS: usize = 10;
-/// The number of a service's frequent groups that raise by one the spans which a new value needs to
-/// count as frequent. So ids that come in bursts cannot take the capacity of the values that are
-/// really frequent.
+/// For every this many groups that a service has had admitted as frequent, a new label value needs
+/// one more span to count as frequent. So ids that come in bursts cannot take the capacity of the
+/// values that are really frequent.
 const GROUPS_PER_FURTHER_SPAN: usize = 4;
 /// The minimum number of values that a label needs to be blamed for the size of its service.
 const MIN_GROWING_VALUES: usize = 8;
@@ -127,7 +127,9 @@ impl Table {
         Verdict::Admit(if is_frequent { Admission::Frequent } else { Admission::Exception })
     }
 
-    /// Finds or adds the group that lacks some labels of an encoded one, or else an overflow group.
+    /// Returns the index of the group that results from removing `labels` from an encoded group and
+    /// marking it with `OVERFLOW`. If that group is missing, it is added if `may_add` is true.
+    /// Otherwise an overflow group is used.
     fn slot_without(
         &mut self,
         tenant: u32,

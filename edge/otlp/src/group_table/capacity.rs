@@ -2,8 +2,9 @@
 
 use super::table::Table;
 
-/// The reserves of all tenants together are 1/16 of the memory for groups. The table can exceed its
-/// memory limit by that much.
+/// If tenants share the table, each has a reserve that it may use even when the others have filled
+/// the table. These reserves are equal, and together 1/16 of the memory for groups, so the table
+/// can exceed its memory limit by that much.
 const RESERVE_FRACTION: usize = 16;
 /// The typical memory of a group in bytes, without its encoding and with two open windows.
 const USUAL_GROUP_BYTES: usize = 512;

@@ -191,8 +191,8 @@ impl GroupTable {
         }
     }
 
-    /// Makes the group of a request active again if it was retired meanwhile, and returns its
-    /// current index.
+    /// Returns the current index of the group that a request in progress knows as `slot`. If the
+    /// group was retired meanwhile, it becomes active again.
     pub fn revive(&self, slot: GroupIndex) -> GroupIndex {
         self.table.write().revive(slot)
     }

@@ -9,7 +9,8 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The memory of one id in a `BTreeSet`, in bytes.
 const ID_BYTES: usize = 16;
 
-/// The lower halves of the ids of groups, by the last day on which they were active.
+/// The groups that were active today or yesterday, which the limits of tenants and services do not
+/// keep from coming back. Only the lower 64 bits of each id are stored.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RememberedGroups {
     /// The current day, counted from 1970.
@@ -53,8 +54,8 @@ impl RememberedGroups {
         (self.today.len() + self.yesterday.len()) * ID_BYTES
     }
 
-    /// Writes numbers of 8 bytes: the day, the number of yesterday's ids, these ids, those of today
-    /// with the `active` ones, and a checksum.
+    /// Encodes the remembered ids as a list of 64-bit numbers: the day, the number of yesterday's
+    /// ids, yesterday's ids, today's ids followed by the `active` ones, and a checksum.
     pub(super) fn encode(&self, active: impl Iterator<Item = GroupId>) -> Vec<u8> {
         let head = [self.day as u64, self.yesterday.len() as u64];
         let ids = self.yesterday.iter().chain(&self.today).copied();

@@ -10,17 +10,19 @@ use tributary_model::{Family, Field, Group, LimitedLabel};
 
 use crate::overflow::{OverflowLevel, is_of_model, overflow_weight};
 
-/// The memory for each unit of a map's capacity.
+/// The memory that a hash map of counts takes for each entry that it has capacity for, in bytes.
 const ENTRY_BYTES: usize = 20;
 const MAX_CANDIDATES: usize = 14_000;
 
-/// Why a group is in the table.
+/// The rule under which cardinality limiting has admitted a group to the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Admission {
     Ordinary,
-    /// An exception for a new value that has turned out to be frequent.
+    /// Admitted beyond a limit of its service, because its new label value has turned out to be
+    /// frequent.
     Frequent,
-    /// Any other exception: a template, known values, or a group that has lost a label.
+    /// Admitted beyond a limit of its service for another reason: its span name is a template, its
+    /// label values are known, or it has lost a label.
     Exception,
     Overflow(OverflowLevel),
 }
@@ -28,7 +30,8 @@ pub(super) enum Admission {
 #[derive(Debug, Default)]
 pub(super) struct ServiceCounts(HashMap<u64, u32>);
 
-/// The counts that concern one group. Groups with long labels count several times.
+/// The current cardinality of one group's service and labels, on which the group's admission
+/// depends. Groups with long labels count several times.
 pub(super) struct ServiceCount<'a> {
     pub(super) name: &'a str,
     /// The number of the service's groups that were admitted as [`Admission::Ordinary`].

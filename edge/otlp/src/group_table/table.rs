@@ -35,7 +35,8 @@ pub(super) struct Table {
     pub(super) tenants: Vec<Tenant>,
     /// The share of the table that each of `tenants` uses.
     pub(super) usage: Vec<TenantUsage>,
-    /// For each of `tenants`, the values that may turn out to be frequent.
+    /// For each of `tenants`, the span counts of label values that a cardinality limit has refused.
+    /// A value is admitted once it turns out to be frequent.
     pub(super) candidates: Vec<Candidates>,
     pub(super) tenant_limits: TenantLimits,
     pub(super) services: ServiceCounts,
@@ -224,7 +225,8 @@ impl Table {
 }
 
 impl TenantUsage {
-    /// Adds a group to the counts that it belongs to, or removes it from them.
+    /// Updates the tenant's usage for a group that is added or removed. `change` adds an amount to
+    /// a counter, or subtracts it.
     fn update(&mut self, entry: &GroupEntry, change: impl Fn(&mut usize, usize)) {
         let encoded = &*entry.encoded;
         change(&mut self.encoded_bytes, encoded.len());

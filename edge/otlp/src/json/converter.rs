@@ -117,7 +117,9 @@ impl<'a> Converter<'a> {
         Ok(first_wrong)
     }
 
-    /// Writes a field for each element of a list. All decoders accept numbers that are not packed.
+    /// Writes each element of a JSON list as a protobuf field of its own. Lists of numbers are not
+    /// packed, which all decoders accept. Invalid items, such as spans, are dropped and counted. Of
+    /// any other list, the first wrong value is returned.
     fn elements(&mut self, field: &'static Field) -> Result<Option<WrongValue>> {
         let mut first_wrong = None;
         let mut is_first = true;
@@ -195,8 +197,9 @@ impl<'a> Converter<'a> {
         Ok(())
     }
 
-    /// Writes the scalar that has just been read as the string of an `AnyValue`. An object or a list
-    /// is left out, since masks would not find the keys and escaped texts in its JSON.
+    /// Handles JSON that is no valid `AnyValue` where one is expected. A scalar, which has just
+    /// been read, is written as a string value. An object or a list is dropped, since masking would
+    /// not find the keys and escaped texts in its JSON.
     #[cold]
     fn replace_value(&mut self, position: usize, token: Token<'_>) -> Result<()> {
         let text = match token {

@@ -38,7 +38,7 @@ pub struct Converted {
     pub problem: Option<String>,
 }
 
-/// Why a request cannot be converted. No message quotes the request.
+/// Why a JSON request cannot be converted to protobuf. The error messages never quote the request.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum JsonError {
     #[error("{0}")]

@@ -39,8 +39,8 @@ pub enum Measure {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Temporality {
-    /// The values are states or totals. The start time of a point is ignored, because a total can
-    /// be older than it (decision 0063).
+    /// Each value is a current state or a running total. The start time of a point is ignored,
+    /// because a total can be older than it (decision 0063).
     Cumulative,
     /// The values are increments.
     Delta,

@@ -5,15 +5,16 @@ use tributary_model::{InvalidHistogram, LimitExceeded};
 
 use crate::wire::BrokenWire;
 
-/// Why nothing of a request is stored.
+/// Why an OTLP metrics request is rejected as a whole.
 #[derive(Debug, Error)]
 pub enum InvalidMetrics {
-    /// Not even the list of resources can be read.
+    /// The protobuf is malformed at the top level, so that not even the list of resources can be
+    /// read.
     #[error("not an OTLP metrics request: {0}")]
     Wire(#[from] BrokenWire),
     #[error("there is no memory for the series of the request")]
     NoMemory {
-        /// The memory that the request had been granted until then, in bytes.
+        /// The memory that the request had been granted before it ran out, in bytes.
         decoded_bytes: usize,
     },
 }

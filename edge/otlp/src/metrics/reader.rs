@@ -8,7 +8,8 @@ use tributary_model::Limit;
 use super::problem::Problem;
 use crate::wire::{BrokenWire, Cursor, Key, LENGTH, VARINT, each_message};
 
-/// The kinds of metrics, by the number of their field.
+/// The kind of an OTLP metric. Each variant's value is the number of its field in the protobuf
+/// message `Metric`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Kind {
     #[default]
@@ -30,7 +31,7 @@ pub(super) struct Metric<'a> {
     /// The metric's `AggregationTemporality`, as its protobuf number.
     temporality: u64,
     is_monotonic: bool,
-    /// The message whose first field has the data points.
+    /// The metric's encoded `Gauge`, `Sum` or the like, whose field 1 has the data points.
     pub(super) data: &'a [u8],
     pub(super) points: u64,
 }

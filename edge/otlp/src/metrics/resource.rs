@@ -67,7 +67,8 @@ fn key_of(attribute: &[u8]) -> Result<&[u8], Problem> {
     Ok(key)
 }
 
-/// Decodes an attribute with which the resource has reached `total_bytes`.
+/// Decodes a resource attribute. Fails if `total_bytes`, the size of the attributes read so far, up
+/// to and including this one, exceeds `Limit::OTLP_POINT_BYTES`.
 fn decode_within(total_bytes: usize, encoded: &[u8]) -> Result<KeyValue, Problem> {
     Limit::OTLP_POINT_BYTES.check(total_bytes)?;
     decode(encoded)

@@ -7,12 +7,13 @@ use tributary_time::{NanoTimestamp, Timestamp};
 
 use super::points::{Measure, Temporality};
 
-/// Takes the series of a request.
+/// Receives the Prometheus series into which an OTLP metrics request is translated.
 pub trait SeriesSink {
     /// Whether a request that already holds `held` bytes of memory may take `more` bytes.
     fn has_memory(&self, held: usize, more: usize) -> bool;
 
-    /// Checks the time of a data point with this many series, before their labels are built.
+    /// Whether a data point with this time can be stored. `series` is the number of its series. It
+    /// is called before their labels are built.
     fn accepts_time(
         &mut self,
         time: NanoTimestamp,
@@ -37,7 +38,7 @@ pub trait SeriesSink {
     fn reject(&mut self, reason: &'static str, points: u64, problem: &dyn Display, metric: &str);
 }
 
-/// A series of a data point.
+/// One of the Prometheus series into which an OTLP data point is translated, with its sample.
 pub struct PointSeries<'a> {
     /// The sorted labels that all series of the point have.
     pub(super) shared: &'a [(&'a str, &'a str)],

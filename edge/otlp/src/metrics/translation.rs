@@ -28,7 +28,7 @@ const ITEM_BYTES: usize = 256;
 /// The minimum step in which the sink is asked for memory, in bytes.
 const MEMORY_STEP_BYTES: usize = 256 << 10;
 
-/// The outcome of a translation.
+/// The outcome of translating an OTLP metrics request into Prometheus series.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Translated {
     pub rejected_points: u64,
@@ -69,8 +69,8 @@ pub fn translate(
 }
 
 impl<S: SeriesSink> Translation<'_, S> {
-    /// Adds each message in a field. A message whose own fields cannot be told apart counts as one
-    /// rejected point, and the next one is read.
+    /// Calls `add` for each sub-message in the field `field`. A sub-message whose protobuf is
+    /// malformed counts as one rejected point, and the next one is read.
     fn each_item(
         &mut self,
         message: &[u8],

@@ -6,7 +6,8 @@ use tributary_model::{Labels, OtlpMetrics, SpanProcessing};
 use super::names::label_name;
 use crate::external_labels::ExternalLabels;
 
-/// The settings of one tenant on one edge.
+/// What an edge needs to translate one tenant's OTLP metrics into Prometheus series: the tenant's
+/// compiled settings, and the edge's external labels.
 pub struct Translator {
     rules: OtlpMetrics,
     dropped: Vec<Regex>,

@@ -16,7 +16,8 @@ pub(super) struct AttributeKeys {
 #[derive(Debug)]
 struct Key {
     bytes: Box<[u8]>,
-    /// The first bytes of the key as words, and masks for the bytes that the key has.
+    /// The first bytes of the key as 64-bit words, for fast comparison. The masks select those of
+    /// their bytes that belong to the key.
     words: [u64; WORDS],
     masks: [u64; WORDS],
     /// One more than the index of the next key of the same length, or zero.
@@ -52,8 +53,9 @@ impl AttributeKeys {
         AttributeKeys { keys, by_length, filter }
     }
 
-    /// A quick check whether the key of `length` bytes may be one of these. `last_at` is the
-    /// position in the window of the four bytes with which the key ends. It is below `LENGTHS`.
+    /// Returns false if the Bloom filter rules out that an attribute's key of `length` bytes is a
+    /// needed one. `last_at` is the position of the key's last four bytes in `window`, and is below
+    /// `LENGTHS`.
     #[inline(always)]
     pub(super) fn may_have(
         &self,
@@ -65,7 +67,8 @@ impl AttributeKeys {
         self.filter[filter_index(last, length)] || length < END_BYTES
     }
 
-    /// Finds a key that is shorter than `LENGTHS` and has as many readable bytes after it.
+    /// Returns the index of a key, on the fast path. `wanted` must be shorter than `LENGTHS` bytes,
+    /// and that many bytes after it must be readable.
     #[inline(always)]
     pub(super) fn find_short(&self, wanted: PaddedBytes<'_>) -> Option<usize> {
         let first = wanted.from.first_chunk()?;

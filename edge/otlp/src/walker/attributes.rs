@@ -11,7 +11,7 @@ use super::resources::Resource;
 /// delta.
 const MAX_AMOUNT: Amount = Amount::from_whole(1 << 53);
 
-/// The attributes that take the place of the workload's name if it is absent.
+/// The fallbacks for the attribute `k8s.workload.name`, in order of preference.
 const WORKLOADS: [&str; 6] = [
     "k8s.deployment.name",
     "k8s.statefulset.name",

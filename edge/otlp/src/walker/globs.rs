@@ -19,7 +19,8 @@ const MAX_KEY_BYTES: usize = 255;
 #[derive(Debug)]
 pub(super) struct Globs {
     patterns: RegexSet,
-    /// The keys that have matched, apart from the configured dimensions.
+    /// The attribute keys in requests that have matched a glob, except those that are configured as
+    /// dimensions anyway.
     found: BTreeSet<String>,
 }
 
@@ -40,8 +41,9 @@ impl Globs {
         &self.found
     }
 
-    /// Adds the keys that a request needs, and returns whether any was new. If they are too many, the
-    /// keys of earlier requests are forgotten, and of the request's own those that sort first are kept.
+    /// Adds the attribute keys of a request that match a glob, and returns whether any was new.
+    /// Beyond the limit on dimensions, the keys of earlier requests are forgotten. If the request
+    /// alone has too many, those that sort first are kept.
     pub(super) fn add_keys_of<'a>(&mut self, request: &'a [u8], config: &Config) -> bool {
         let max_keys = MAX_DIMENSIONS.saturating_sub(config.dimensions.len());
         let mut needed = BTreeSet::new();

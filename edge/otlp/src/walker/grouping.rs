@@ -37,12 +37,14 @@ const HOST: &str = "host.name";
 /// counts.
 #[derive(Debug)]
 pub(super) struct Grouping {
-    /// The keys that are read: those on which groups depend, then those that are only numbers, then
-    /// those that only name peers or mark model calls, then those that only resources have.
+    /// The keys of all attributes that are read, in this order: those on which groups depend, those
+    /// that are read only as numbers, those that only name peers or mark model calls, and those
+    /// that are read only from resources.
     pub(super) names: Vec<String>,
     /// The number of keys, at the start of `names`, on which groups depend.
     grouping_keys: usize,
-    /// The number of keys, at the start of `names`, that are read from a span without a peer.
+    /// The number of keys, at the start of `names`, that are read from a span whose kind has no
+    /// peer. Only client, producer and consumer spans have one.
     keys_without_peer: usize,
     /// The keys that name the peer of a call. `None` if calls to dependencies are not counted.
     peer: Option<PeerKeys>,
@@ -86,7 +88,7 @@ struct Sum {
 /// The groups in which a span counts.
 pub(super) struct SpanGroups {
     pub(super) group: Group,
-    /// Whether a text of the group was shortened.
+    /// True if the group's service, span name or a dimension was truncated to the length limit.
     pub(super) shortened: bool,
     /// The weight of the span, unless it states its own.
     pub(super) weight: Weight,
@@ -230,7 +232,8 @@ impl Grouping {
         if status == StatusCode::Error as i32 { self.error_type } else { None }
     }
 
-    /// The number of keys that are read of a span of this kind.
+    /// The number of attribute keys, at the start of `names`, that are read from a span of this
+    /// kind.
     #[inline(always)]
     pub(super) fn keys_of(&self, kind: i32) -> usize {
         let has_peer = SpanKind::from_number(kind).is_some_and(has_peer);

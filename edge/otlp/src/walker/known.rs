@@ -21,13 +21,14 @@ pub(super) struct KnownGroup {
     /// The size of the encoded group in bytes.
     pub(super) encoded_len: u32,
     pub(super) interned: Interned,
-    /// Whether a text of the group was shortened.
+    /// True if the group's service, span name or a dimension was truncated to the length limit.
     pub(super) shortened: bool,
     /// True if span processing drops the group's spans. The group is then never interned.
     pub(super) is_left_out: bool,
     /// The number of the last request that had this group.
     pub(super) request: u32,
-    /// The index of the group's latest cell in the request `request`.
+    /// The index of the group's latest cell. It is valid only in the request whose number is in the
+    /// field `request`.
     pub(super) cell: u32,
     /// The sampling weight of the group's spans, unless they state their own.
     pub(super) weight: Weight,
@@ -38,7 +39,7 @@ pub(super) struct KnownGroup {
     pub(super) instance: Option<InstanceKey>,
     /// The start of the group's range in [`KnownGroups::derived`].
     derived_at: u32,
-    /// The length of the group's range in [`KnownGroups::derived`].
+    /// The number of the group's entries in [`KnownGroups::derived`].
     derived_len: u8,
 }
 
@@ -50,7 +51,8 @@ pub(super) struct InstanceKey {
     pub(super) is_nested: bool,
 }
 
-/// A group of another family in which the spans of a group count too.
+/// A derived group: one of another metric family, such as an attribute sum or the calls to a
+/// dependency, in which the spans of a cached group are also counted.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Derived {
     pub(super) known: u32,
@@ -61,17 +63,18 @@ pub(super) struct Derived {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Contribution {
     Duration,
-    /// The value of the key with this index.
+    /// The numeric value of the span attribute whose key has this index.
     Attribute(usize),
-    /// The span's duration, and its id as an exemplar.
+    /// For a call to a dependency: the span's duration, and its id as an exemplar.
     OutboundCall,
-    /// Only the span's count, and its parent's id as an exemplar.
+    /// For a call that a server has received: only the span's count, and its parent's id as an
+    /// exemplar.
     InboundCall,
 }
 
 impl InstanceKey {
     const STATUSES: usize = StatusCode::Error as usize + 1;
-    /// The number of different keys.
+    /// The number of possible values of an `InstanceKey`.
     pub(super) const COUNT: usize = 2 * Self::STATUSES * (SpanKind::Consumer as usize + 1);
 
     #[inline(always)]
@@ -95,7 +98,8 @@ pub(super) struct KnownGroups {
     /// The signatures of all groups, concatenated.
     blocks: Vec<Block>,
     pub(super) derived: Vec<Derived>,
-    /// The original span names of the groups of sampled services, sorted by group.
+    /// The span name before templates were applied, for each cached group of a service whose names
+    /// are sampled. Sorted by the group's index in the cache.
     originals: Vec<(u32, Arc<OriginalName>)>,
     original_bytes: usize,
 }
@@ -202,7 +206,8 @@ impl KnownGroups {
         known
     }
 
-    /// Sets the original name of the group that was added last.
+    /// Records the span name that a cached group had before templates were applied. `known` must be
+    /// the group that was added last, so that the list stays sorted.
     pub(super) fn add_original(&mut self, known: u32, original: Arc<OriginalName>) {
         let texts = original.service.len() + original.name.len();
         self.original_bytes += 2 * size_of::<OriginalName>() + texts;

@@ -100,12 +100,14 @@ impl Walker {
         Walker { globs, config, groups, grouping, cache, layout, last_size: DeltasSize::default() }
     }
 
-    /// Whether the cache is of an earlier generation, so that the next request would clear it.
+    /// Whether the group table has begun a new generation since the walker's cache was filled, so
+    /// that the next request would clear the cache.
     pub fn has_stale_cache(&self) -> bool {
         self.cache.generation != self.groups.generation()
     }
 
-    /// Walks a request that has no pods, and shares no model calls with other requests.
+    /// Counts the spans of an encoded request in isolation: without adding the attributes of
+    /// Kubernetes pods, and without matching its model calls to those of other requests.
     pub fn walk(
         &mut self,
         bytes: &[u8],

@@ -61,7 +61,8 @@ pub struct Walked {
     /// The slowest span of each cell, or empty if exemplars are switched off. A duration of zero
     /// means that the cell has none.
     pub exemplars: Vec<Exemplar>,
-    /// The names of the sampled services, each with a number of spans.
+    /// The span names before templates were applied, each with its number of spans. Only services
+    /// whose names are sampled for learning templates are included.
     pub original_names: Vec<(Arc<OriginalName>, u32)>,
 }
 

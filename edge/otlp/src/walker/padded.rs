@@ -1,6 +1,7 @@
 //! Bytes beyond whose end the fast path may read, so that it can load pieces of a fixed size.
 
-/// The number of bytes that must be readable after the span.
+/// The number of bytes that must be readable after a span, so that the fast path can load pieces of
+/// a fixed size at any position in it.
 pub(super) const WINDOW_BYTES: usize = 160;
 
 /// A protobuf field's value: the first `len` bytes of `from`. The slice continues after the value,

@@ -66,7 +66,9 @@ impl CompiledProcessing {
         }
     }
 
-    /// Renames a group whose dimensions include the attributes that span processing reads.
+    /// Rewrites a group's span name: first by OpenTelemetry's conventions if that is enabled, then
+    /// by all replacements, and then by the first renaming that matches. The group's dimensions
+    /// must include the attributes that span processing reads.
     pub(crate) fn rename(&self, group: &mut Group) {
         if self.name_by_conventions
             && let Some(name) = conventional_name(group)
@@ -95,7 +97,8 @@ impl CompiledProcessing {
         }
     }
 
-    /// Gives the excluded fields the same value in all groups.
+    /// Resets a group's span name, kind and status, as far as `exclude_dimensions` lists them, so
+    /// that they no longer tell groups apart.
     pub(crate) fn exclude(&self, group: &mut Group) {
         let [name, kind, status] = self.excluded;
         if name {
@@ -146,7 +149,8 @@ impl CompiledFilter {
     }
 }
 
-/// Replaces all matches. The result has a limit, since each replacement could multiply the length.
+/// Replaces all matches of `pattern` in a span name. The result is truncated to
+/// `MAX_ATTRIBUTE_BYTES`, since each replacement could multiply the length.
 fn replaced(name: &str, pattern: &Regex, with: &str) -> String {
     let mut result = String::new();
     let mut copied = 0;

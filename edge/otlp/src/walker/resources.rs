@@ -91,7 +91,8 @@ pub(super) struct Resources {
     seed: u64,
     by_bytes: HashTable<u32>,
     cached: Vec<CachedResource>,
-    /// The number of each class, by the hash of its encoding.
+    /// The number of each resource class, by the hash of its encoding. Resources are of one class
+    /// if the groups of their spans take the same values from them.
     classes: HashMap<u128, u32>,
     bytes: usize,
 }
@@ -156,7 +157,8 @@ impl Resources {
         at
     }
 
-    /// Finds or adds the resource `at` with the attributes of a pod.
+    /// Returns the index of a copy of the cached resource `at` that also has the attributes of
+    /// `pod`. The copy is cached at its first use.
     pub(super) fn with_pod(
         &mut self,
         at: u32,

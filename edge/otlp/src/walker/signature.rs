@@ -19,7 +19,8 @@ pub(super) struct Signature {
 }
 
 const BLOCK_BYTES: usize = 32;
-/// The number of bytes that are written for a part before its length is checked.
+/// The number of bytes that are copied into the signature for every part before its length is
+/// checked.
 const AHEAD_BYTES: usize = BLOCK_BYTES + 8;
 
 const FIRST_BYTES: usize = 512;
@@ -102,7 +103,8 @@ impl Signature {
         true
     }
 
-    /// Adds a part that is only a small number.
+    /// Adds a small number as a part of the signature. It is stored among the lengths, and has no
+    /// content.
     #[inline(always)]
     pub(super) fn push_number(&mut self, number: u16) {
         self.push_length(number);

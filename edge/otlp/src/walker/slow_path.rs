@@ -124,8 +124,9 @@ pub(super) fn attributes(
     Ok(found.into_iter().map(|attribute| attribute?.value).collect())
 }
 
-/// Reads an attribute that holds nothing but one text, which may be large or not UTF-8. The
-/// beginning that it returns is longer than the part that is kept.
+/// Reads an attribute whose value is a single string, which may be large or invalid UTF-8. `None`
+/// for any other attribute. The result has no key, and at most the first `MAX_ATTRIBUTE_BYTES` of
+/// the string, which is still more than a label keeps.
 fn plain_text(attribute: &[u8]) -> Option<KeyValue> {
     let mut parts = values(attribute, KEY_VALUE_VALUE);
     let mut fields = Cursor::new(parts.next()?);

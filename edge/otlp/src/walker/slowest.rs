@@ -47,7 +47,8 @@ impl Slowest {
         }
     }
 
-    /// Records one end of a call. `ids` are those of the client span.
+    /// Offers the caller's or the callee's span of a call between services as a cell's exemplar.
+    /// `ids` are those of the client span at both ends, so that both choose the same call.
     #[inline(always)]
     pub(super) fn see_call(&mut self, cell: u32, end_ns: u64, ids: Option<SpanIds>) {
         if let Some((kept, ids)) = self.by_cell.get_mut(cell as usize).zip(ids) {

@@ -49,7 +49,7 @@ const ATTRIBUTE: u8 = tag(9, LENGTH);
 const EVENT: u8 = tag(11, LENGTH);
 const LINK: u8 = tag(13, LENGTH);
 const STATUS: u8 = tag(15, LENGTH);
-/// Field 16, a fixed 32-bit number. Its tag takes two bytes.
+/// The first byte of the two-byte tag of a span's `flags`: field 16, a fixed 32-bit number.
 const FLAGS: u8 = 0x85;
 const FLAGS_SECOND: u8 = 0x01;
 
@@ -114,8 +114,9 @@ struct WindowPart {
     len: usize,
 }
 
-/// Reads an attribute whose key and value have these positions and lengths. It is compiled once for
-/// each order, so that the first position is a constant.
+/// Stores the value of a short attribute in `values` if its key is one of `keys`. `key` and `value`
+/// say where both lie in the attribute. The function is inlined once for each order of the two, so
+/// that the position of the first is a constant.
 #[inline(always)]
 fn short_attribute<'a>(
     attribute: &'a [u8],
@@ -146,8 +147,8 @@ fn store_value<'a>(
     }
 }
 
-/// The trace id and span id of a span. If an id occurs several times, the first one counts.
-/// `at_end` is true if the fast path found them there.
+/// Returns the trace id and span id of an encoded span. If an id occurs several times, the first
+/// one counts. `at_end` is true if the fast path has found the ids at the end of the span.
 #[inline(always)]
 pub(super) fn ids(span: &[u8], at_end: bool) -> Option<SpanIds> {
     if let Some(first) = span.first_chunk::<IDS_BYTES>()
@@ -265,7 +266,8 @@ fn field<'a>(
     }
 }
 
-/// Reads the kind and times, if they follow the name as usual.
+/// Reads a span's kind, start time and end time into `raw` if `left` begins with them, as the bytes
+/// after the name usually do. Returns the bytes that are still unread.
 #[inline(always)]
 fn times<'a>(left: &'a [u8], raw: &mut RawSpan<'a>) -> &'a [u8] {
     match left {
@@ -301,7 +303,8 @@ fn times<'a>(left: &'a [u8], raw: &mut RawSpan<'a>) -> &'a [u8] {
     }
 }
 
-/// Skips a field with another number, or one whose tag has an unusual encoding.
+/// Skips a field that the fast path does not need, and returns the bytes after it. `None` if it is
+/// malformed, or is a needed field whose tag has an unusual encoding.
 #[inline(never)]
 fn other(field: &[u8]) -> Option<&[u8]> {
     let mut fields = Cursor::new(field);

@@ -19,22 +19,25 @@ use crate::group_table::GroupTable;
 #[derive(Clone, Copy, Default)]
 struct ShardSize {
     bytes: usize,
-    /// The size of the largest group or label set. A batch may begin by repeating one.
+    /// The size in bytes of the shard's largest definition: an encoded group, or the labels of a
+    /// series. A batch may begin by repeating one.
     largest_definition: usize,
 }
 
 /// Upper bounds for the size of one aggregate in one window.
 #[derive(Default)]
 struct AggregateSize {
-    /// The size of the rows of all its members.
+    /// The total size in bytes of the rows of the groups that the aggregate adds up.
     member_bytes: usize,
-    /// The size of the largest definition among its members that is counted in this window.
+    /// An upper bound on the size of the aggregate's definition in bytes: that of the largest
+    /// member whose definition is counted in this window.
     definition_bytes: usize,
 }
 
 struct ShardSizes {
     by_shard: Vec<ShardSize>,
-    /// For each group index, the layout and the day for which its definition was counted last.
+    /// For each group index, the layout and the day for which the size of the encoded group was
+    /// last added to its shard. It is added again when either changes.
     defined: Vec<Option<(LayoutId, i64)>>,
 }
 

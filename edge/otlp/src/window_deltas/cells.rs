@@ -29,15 +29,16 @@ struct Row {
 /// The memory of a row with few buckets, in bytes.
 pub(super) const ROW_BYTES: usize = size_of::<Row>();
 
-/// Adds up rows of one layout. Its memory is reused from one sum to the next.
+/// An accumulator that adds up rows of `Cells` into one delta, such as the members of an
+/// aggregate. All rows must have the same layout. Its memory is reused from one sum to the next.
 #[derive(Debug, Default)]
 pub(super) struct RowSum {
     count: u64,
     spans: u64,
     sum: u128,
-    /// The weight of each bucket, from the layout's first one on.
+    /// The summed span weights in each fine bucket, by bucket index.
     units: Vec<u64>,
-    /// The part of `units` to which rows have been added.
+    /// The range of `units` to which rows have added. Only this range has to be read and reset.
     used: Option<Range<usize>>,
 }
 
@@ -54,12 +55,13 @@ impl Cells {
         self.rows.iter().map(|row| row.slot)
     }
 
-    /// The group and the memory of each row, in bytes.
+    /// Returns the index of each row's group, with the row's memory in bytes.
     pub(super) fn row_sizes(&self) -> impl Iterator<Item = (GroupIndex, usize)> {
         self.rows.iter().map(|row| (row.slot, ROW_BYTES + row.buckets.heap_bytes()))
     }
 
-    /// Adds a request's cell with the buckets of its spans.
+    /// Adds a request's cell to the row of its group. `buckets` has the bucket of each of its
+    /// spans.
     #[inline(always)]
     pub(super) fn add(&mut self, cell: &Cell, buckets: impl Iterator<Item = u16>) {
         let weight = u64::from(cell.weight.0);
@@ -74,7 +76,8 @@ impl Cells {
         );
     }
 
-    /// Adds the bucket counts of a request's cell.
+    /// Adds to the row of a cell's group the observations that came already counted by bucket, as
+    /// those of OTLP histograms do. They add nothing to the sum.
     pub(super) fn add_counts(&mut self, cell: &Cell, counts: &[BucketCount]) {
         let weight = u64::from(cell.weight.0);
         let spans: u64 = counts.iter().map(|count| u64::from(count.spans)).sum();
@@ -104,7 +107,8 @@ impl Cells {
         }
     }
 
-    /// Replaces `delta` by a row. Rows are numbered in the order of [`Self::slots`].
+    /// Overwrites `delta` with the counts of one row. Rows are numbered in the order of
+    /// [`Self::slots`].
     #[expect(clippy::disallowed_methods, reason = "`for_each` is faster than `for` over a `chain`")]
     pub(super) fn copy_row(&self, row: usize, delta: &mut Delta) {
         let Row { count, spans, sum, ref buckets, .. } = self.rows[row];
@@ -179,7 +183,7 @@ impl RowSum {
         });
     }
 
-    /// Replaces `delta` by the sum, and begins the next one.
+    /// Overwrites `delta` with the accumulated sum, and resets the accumulator to zero.
     pub(super) fn move_to(&mut self, delta: &mut Delta) {
         delta.buckets.clear();
         delta.count = std::mem::take(&mut self.count);

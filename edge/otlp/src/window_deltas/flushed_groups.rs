@@ -32,7 +32,7 @@ pub(super) struct FlushedGroups {
     encoded: Vec<u8>,
 }
 
-/// A group or an aggregate in one layout.
+/// A group or an aggregate that has deltas in a flush. It has one such entry for each layout.
 pub(super) struct FlushedGroup {
     pub(super) shard: u16,
     pub(super) tenant_at: u32,
@@ -43,18 +43,19 @@ pub(super) struct FlushedGroup {
     is_aggregate: bool,
     /// The index of the [`Source`] from which this group was made.
     source: u32,
-    /// True if several sources add to this group. An aggregate has one for each member, and a group
-    /// may have had several indexes.
+    /// True if the deltas of several `Source`s have to be added up for this group. An aggregate
+    /// has a source for each member, and a group may have had several indexes in the group table.
     is_sum: bool,
     /// The range of this group's windows in [`FlushedGroups::windows`].
     windows: Range<usize>,
 }
 
-/// An index of the group table that has rows in one layout.
+/// A pair of group index and layout that has deltas in the flushed windows. These go to the group
+/// itself, and to its aggregate if it has one.
 struct Source {
     layout: LayoutId,
     slot: GroupIndex,
-    /// The positions of its group and of its aggregate in [`FlushedGroups::groups`].
+    /// The positions of the source's group and of its aggregate in [`FlushedGroups::groups`].
     groups: [Option<u32>; 2],
 }
 
@@ -79,7 +80,8 @@ impl FlushedGroups {
         FlushedGroups { tenants, groups, windows, encoded }
     }
 
-    /// Writes neighbouring groups of one shard and tenant.
+    /// Writes the definitions and deltas of `groups` to a shard's batches. `groups` is a slice of
+    /// the sorted groups in which all have the same shard and tenant.
     pub(super) fn write<'a>(
         &self,
         groups: &[FlushedGroup],
@@ -102,7 +104,8 @@ impl FlushedGroups {
     }
 }
 
-/// Returns the sources, and for each row of each window the position of its source.
+/// Returns the distinct pairs of group index and layout in `windows`. The second list has, for each
+/// row of each window, the position of its pair in the first.
 fn find_sources(windows: &[Window<'_>]) -> (Vec<Source>, Vec<u32>) {
     let hash = |layout: LayoutId, slot| super::cells::hash(slot) ^ layout.0;
     let mut sources = Vec::<Source>::new();
@@ -127,7 +130,8 @@ fn find_sources(windows: &[Window<'_>]) -> (Vec<Source>, Vec<u32>) {
     (sources, source_of_rows)
 }
 
-/// Returns the sorted groups and aggregates of the sources, and notes their positions there.
+/// Returns the groups and aggregates to which the sources add, sorted, and stores their positions
+/// in each source.
 fn groups_of(
     sources: &mut [Source],
     tenants: &[Tenant],

@@ -226,8 +226,9 @@ impl Totals {
         }
     }
 
-    /// A group's total in one layout, including its open windows. Its buckets are numbered as those
-    /// of the classic histogram, which `classic` has for each fine bucket.
+    /// Returns a group's running total in the layout `id`: its flushed deltas plus those in the
+    /// `open` windows. `None` if it has no spans. The result has the buckets of the classic
+    /// histogram; `classic` maps each fine bucket to one of these.
     pub fn for_group(
         &self,
         slot: GroupIndex,

@@ -15,7 +15,8 @@ use crate::metrics::ReceiverMetrics;
 #[derive(Debug)]
 pub struct Unpacked {
     pub body: Result<Bytes, Refused>,
-    /// The most bytes that were reserved after any part, or at the end.
+    /// The peak reservation in the memory budget, in bytes. It is measured after each part of the
+    /// body, and at the end.
     pub most_bytes: u64,
     /// The bytes that are still reserved after everything was dropped.
     pub left_bytes: u64,

@@ -24,7 +24,7 @@ pub(crate) struct Service {
     hosts: AllowedHosts,
 }
 
-/// The outcome of a call.
+/// How a call has ended: with a response, or cancelled by the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallOutcome {
     Answered,

@@ -46,9 +46,10 @@ impl ShardSender {
         matches!(answer, Ok(Ack::Applied | Ack::Duplicate))
     }
 
-    /// Closes the producers that a restored shard still waits for, although the edge has nothing
-    /// more of them. All messages of earlier processes must have been sent in this timeline. If the
-    /// cluster does not respond, the next call tries again.
+    /// Closes the producers of this edge's earlier processes that are still open in a restored
+    /// shard, although the edge has no messages of them left, and reports their missing batches as
+    /// lost. All messages of earlier processes must have been sent in this timeline. If the cluster
+    /// does not respond, the next call tries again.
     pub(super) async fn close_forgotten_producers(
         &mut self,
         current: ProducerId,
@@ -84,7 +85,8 @@ impl ShardSender {
         damage_report.mark_as_sent().await;
     }
 
-    /// Repeats the reports of earlier timelines. The cluster ignores those that it still has.
+    /// Sends the saved loss reports to the cluster again, since a restore may have removed them
+    /// from its metadata. The cluster ignores those that it still has.
     pub(super) async fn repeat_loss_reports(&mut self) {
         let mut backoff = BACKOFF;
         for report in self.reported_losses.all().await {

@@ -63,8 +63,8 @@ pub(crate) struct Watermark {
 }
 
 impl Watermark {
-    /// The largest backward step of the clock that the watermark waits out. After a larger step,
-    /// the watermark moves back too.
+    /// The largest backward step of the clock after which the watermark stays where it is until the
+    /// clock has caught up. After a larger step, the watermark moves back too.
     pub(crate) const MAX_SETBACK: Millis = Millis::MINUTE;
 
     /// Whether this watermark has to be sent to a shard whose last one was `sent`: it is later,
@@ -92,13 +92,15 @@ pub(crate) struct ShardSender {
     /// outbox, or new exemplars.
     pub(crate) latest: watch::Receiver<Latest>,
     pub(crate) exemplars: Arc<ExemplarQueue>,
-    /// The timeline of the shard's latest response.
+    /// The timeline in the shard's latest response. It changes when the shard is restored or
+    /// rebuilt, after which it may lack acknowledged messages.
     pub(crate) timeline: Timeline,
-    /// The producer of the last new batch that the shard has applied, and the shard's timeline
-    /// then.
+    /// The producer of the last batch that the shard has newly applied, and the shard's timeline at
+    /// that moment. While both stay the same, a restore cannot explain a gap in the batch numbers.
     pub(crate) in_step: Option<(ProducerId, Timeline)>,
     pub(crate) marks: BackupMarks,
-    /// The timeline in which the shard is known to wait for no earlier process of this edge.
+    /// The last timeline of the shard in which it was found to have no open producer from an
+    /// earlier process of this edge. That check is repeated in each new timeline.
     pub(crate) checked_timeline: Timeline,
     /// The report of journal damage, which is sent before anything else. At most one of an edge's
     /// senders has it.
@@ -114,7 +116,8 @@ struct TimelineChanged;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Delivery {
     First,
-    /// The shard has acknowledged the message in another timeline.
+    /// The message is sent again, although the shard has acknowledged it before: because the shard
+    /// was restored, or to learn how far its backup has come.
     Repeated,
 }
 
@@ -315,8 +318,8 @@ impl ShardSender {
         }
     }
 
-    /// Delivers at least the first of the messages, and returns how many were delivered. The
-    /// batches at their front are tried once in a single request.
+    /// Delivers the first of `messages`, and possibly more, and returns how many were delivered. If
+    /// they begin with several batches, these are first tried together in a single request.
     async fn deliver_front(
         &mut self,
         messages: &[ProducerMessage],
@@ -345,8 +348,9 @@ impl ShardSender {
         Ok(acked.max(1))
     }
 
-    /// Sends the kept messages to the shard's new timeline. The saved timeline changes last, so a
-    /// crash begins this again.
+    /// Sends the acknowledged messages that are kept for the backup again, after the shard was
+    /// restored and has a new timeline. That timeline is saved last, so after a crash they are all
+    /// sent once more.
     async fn send_kept_messages(&mut self) -> Result<(), TimelineChanged> {
         self.repeat_loss_reports().await;
         let Range { start: mut next, end } = self.outbox.kept(self.shard);
@@ -520,7 +524,9 @@ impl ShardSender {
         Ok(answer)
     }
 
-    /// Notes the timeline from which the shard has responded, and whether it may lack labels.
+    /// Examines a shard's response to `message`. Fails if it comes from a new timeline, which means
+    /// that the shard was restored. Tells the outbox if the shard may not have stored a whole
+    /// batch, so that the labels of series are sent again.
     fn note_answer(
         &mut self,
         message: &ProducerMessage,
@@ -565,8 +571,8 @@ impl ShardSender {
         self.closed.notify_one();
     }
 
-    /// Counts and logs the rejection of a message. Returns whether the message is dropped, which
-    /// all are except the batches of this process.
+    /// Counts and logs that the shard has rejected a message, and returns whether the sender drops
+    /// it. Batches of the current process are retried, and all other messages are dropped.
     fn drops_rejected(
         &self,
         message: &ProducerMessage,

@@ -15,7 +15,8 @@ pub(super) struct Positions<'a> {
     /// Whether the search reads the text without its escapes.
     is_unescaped: bool,
     next: Option<Escape>,
-    /// The bytes by which the escapes before `next` have made the searched text shorter.
+    /// The number of bytes by which the searched text is shorter than the original, counting only
+    /// the JSON escapes before `next`.
     removed_bytes: usize,
 }
 
@@ -50,7 +51,8 @@ impl<'a> Positions<'a> {
         self.around(found.start).start..self.around(found.end).end
     }
 
-    /// The escape inside which a position lies, or else the empty range at that position.
+    /// Maps a position in the searched text to the original text. Returns the range of the JSON
+    /// escape inside which the position lies, or else an empty range at the mapped position.
     fn around(&mut self, position: usize) -> Range<usize> {
         while let Some(Escape { range, character }) = &self.next {
             let searched_bytes = if self.is_unescaped { character.len_utf8() } else { range.len() };

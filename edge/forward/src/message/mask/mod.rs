@@ -45,7 +45,8 @@ struct Mask {
     except: Vec<String>,
 }
 
-/// The masks that apply at one place in a message, as sets of bits.
+/// The masks that apply to the text at one place in an OTLP message, given the attribute and map
+/// keys that enclose it. Each set of masks is a bit set.
 #[derive(Clone, Copy)]
 pub(super) struct MaskSelection<'a> {
     masks: &'a [Mask],
@@ -97,7 +98,8 @@ impl TryFrom<Vec<Mask>> for Masks {
 }
 
 impl Mask {
-    /// Refuses settings that would not do what they seem to say.
+    /// Validates a mask's settings. It rejects a replacement that is too long or refers to a
+    /// capture group, an empty `keys`, and keys that look like regular expressions.
     fn check(&self) -> Result<(), String> {
         let bytes = self.replacement.len();
         if bytes > MAX_REPLACEMENT_BYTES {

@@ -21,7 +21,8 @@ use super::MaskError;
 const MAX_PATTERN_BYTES: usize = 4 << 10;
 /// The maximum memory of a compiled pattern for each search direction, in bytes.
 const MAX_COMPILED_BYTES: usize = 1 << 20;
-/// How often the searches of one pattern may read each byte of a text, on average.
+/// The maximum number of times that the searches of one pattern may read each byte of a text, on
+/// average. Beyond it masking fails, so that no pattern takes quadratic time.
 pub(super) const MAX_READS_PER_BYTE: usize = 16;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -38,7 +39,7 @@ pub(super) struct MaskPattern {
 pub(super) struct Matches<'a> {
     pattern: &'a MaskPattern,
     text: &'a [u8],
-    /// The end of the last match.
+    /// The offset in the text at which the next search begins, which is the end of the last match.
     from: usize,
     reads_left: usize,
 }

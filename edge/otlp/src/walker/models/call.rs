@@ -56,7 +56,9 @@ pub(in crate::walker) struct Addition {
     pub(super) parts: Parts,
 }
 
-/// A subset of what can be counted of a call. Different requests can count different parts.
+/// A subset of what is counted for a model call: the call itself, its time to the first token, and
+/// its tokens. The spans of a call can arrive in different requests, each of which counts the parts
+/// that are new.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Parts {
     /// True if the call itself is included, with its duration.

@@ -11,7 +11,8 @@ use TokenKind::{CacheRead, CacheWrite, Input, Output, Reasoning};
 /// A property of a model call that a span's attributes can report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fact {
-    /// What kind of step a span is, in conventions that have no operation.
+    /// The kind of step that a span describes, such as `LLM` or a tool, in conventions that have no
+    /// attribute for the operation.
     Role,
     Operation,
     Provider,
@@ -116,9 +117,10 @@ pub(super) const LABELS: [(Fact, &str); 5] = [
     (Environment, ModelLabel::ENVIRONMENT),
 ];
 
-/// The roles of calls, each with the operation that it stands for. Spans with another role are
-/// chains, agents or tools, and may repeat the tokens of their calls. The AI SDK's calls had no
-/// operation in release 0.1.0, and keep their labels.
+/// The values of `Fact::Role` that mark a span as a model call, each with the operation that it
+/// stands for. Spans with another role are chains, agents or tools, and may repeat the tokens of
+/// their calls. Two roles of the AI SDK have no operation, so that their calls keep the labels of
+/// release 0.1.0.
 pub(super) const CALL_ROLES: [(&str, &str); 5] = [
     ("LLM", "chat"),
     ("EMBEDDING", "embeddings"),
@@ -138,7 +140,8 @@ pub(super) const INPUT_WITHOUT_CACHE: [(&str, Option<&str>); 2] = [
     ("ai", Some("ai.usage.inputTokenDetails.cacheReadTokens")),
 ];
 
-/// The values of `finish_reason`, each with words that libraries have for it. The first one counts.
+/// The values of the label `finish_reason`, each with the words by which it is recognised in the
+/// reason that a library reports. The first row that matches is used.
 pub(super) const FINISH_REASONS: [(&str, &[&str]); 4] = [
     ("length", &["length", "max_tokens", "max_output_tokens", "context_window", "incomplete"]),
     ("content_filter", &["filter", "refusal", "safety"]),
@@ -151,8 +154,9 @@ pub(super) const FINISH_REASONS: [(&str, &[&str]); 4] = [
 pub(super) const RATE_LIMITS: [&str; 4] =
     ["ratelimit", "toomanyrequests", "resourceexhausted", "throttling"];
 
-/// The names that stand in for an attribute of OpenTelemetry's conventions if a tenant uses it as a
-/// dimension or in a sum. Those of other conventions do not, since there a call could count twice.
+/// Returns the fallback names for an attribute of OpenTelemetry's conventions that a tenant uses as
+/// a dimension or in a sum. Only names in the same namespace, such as `gen_ai`, are returned: with
+/// those of other conventions, a call could count twice.
 pub(in crate::walker) fn other_names(name: &str) -> impl Iterator<Item = &'static str> {
     let mut facts = ATTRIBUTES.chunk_by(|row, next| row.0 == next.0);
     let rows = facts.find(|rows| rows[0].1 == name).unwrap_or_default();

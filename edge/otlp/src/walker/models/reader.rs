@@ -42,7 +42,7 @@ pub(in crate::walker) struct ModelReader {
     resource_fallbacks: Vec<Attribute>,
 }
 
-/// An attribute that can report a fact.
+/// A span attribute from which a `Fact` about a model call can be read.
 #[derive(Debug)]
 struct FactSource {
     fact: Fact,

@@ -20,8 +20,8 @@ use super::tenant_calls::TenantCalls;
 const MAX_BYTES: usize = 16 << 20;
 /// How long a call is remembered, in nanoseconds. It covers the retries of an SDK's exporter.
 const LIFETIME_NS: u64 = 120 * 1_000_000_000;
-/// The maximum number of a request's changes that are kept for undoing them. The calls of earlier
-/// ones are forgotten by then.
+/// The maximum length of a request's undo list. Older steps are dropped, since their calls have
+/// been evicted by then.
 const MAX_UNDONE: usize = 64 << 10;
 
 #[derive(Debug, Default)]
@@ -67,8 +67,8 @@ impl ClaimedCalls {
         self.steps.capacity() * size_of::<(u64, Step)>()
     }
 
-    /// Keeps the changes, once the request is in the journal. Returns the number of its spans that
-    /// were no calls of their own.
+    /// Makes the request's changes to the recent calls permanent, once it is in the journal.
+    /// Returns the number of its spans that were duplicates: further descriptions of a known call.
     pub fn confirm(mut self) -> u64 {
         self.steps.clear();
         self.duplicates

@@ -20,10 +20,13 @@ use super::call::{Addition, ModelCall, ModelSpan, Parts};
 
 /// The maximum number of spans that can describe one call.
 const MAX_SCOPES: usize = 4;
-/// The maximum number of sets of scopes that a search examines for each [`Evidence`].
+/// A limit on the search for a span's call: the most groups of candidates that it examines for each
+/// [`Evidence`]. Candidates are grouped by the set of instrumentation scopes that have described
+/// them.
 const MAX_SCOPE_SETS: usize = 8;
-/// The maximum number of calls that a search examines in a set of scopes: once from the earliest
-/// candidate on, and once backwards from the span's end.
+/// A limit on the search for a span's call: the most candidates that it examines among those with
+/// the same set of instrumentation scopes. It examines this many from the earliest on, and as many
+/// backwards from the span's end.
 const MAX_CANDIDATES: usize = 64;
 /// The greatest gap between two spans with the same response id that are taken for one call, in
 /// nanoseconds.
@@ -70,13 +73,13 @@ struct IndexEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Evidence {
     ResponseId,
-    /// The span is the parent of the other, and both or neither have failed. They end together, or
-    /// their input tokens do not differ: some libraries estimate those, and make response ids of
-    /// their own. A parent without tokens may even be of the same scope, as the AI SDK's span
-    /// around embeddings is.
+    /// The new span is the parent of a span of the call, and both or neither have failed. They also
+    /// end together, or their input tokens do not differ. The end alone is enough because some
+    /// libraries estimate the tokens, and make response ids of their own. A parent without tokens
+    /// may even be of the same instrumentation scope, as the AI SDK's span around embeddings is.
     Parent,
-    /// The span is the child of the other, and arrives after it. The conditions are those of
-    /// `Parent`.
+    /// The new span is the child of a span of the call, which has arrived first. The other
+    /// conditions are those of `Parent`.
     Child,
     /// The spans have the same trace and tokens, one lacks a response id, and both or neither have
     /// failed. Without output tokens, they also have the same model.
@@ -120,8 +123,9 @@ impl TenantCalls {
         self.insert(number, new);
     }
 
-    /// Adds a span to the call that [`Self::find`] has returned. The labels of a call that is
-    /// counted already have to stay.
+    /// Adds a span to the call that [`Self::find`] has returned, and fills in the call's missing
+    /// token counts and times from it. Missing labels are filled in only if the call has not been
+    /// counted yet.
     pub(super) fn join(&mut self, number: u64, span: &ModelSpan, is_counted: bool) {
         let mut known = self.remove(number).expect("it was just found");
         known.note(span);
@@ -174,7 +178,8 @@ impl TenantCalls {
         self.calls.insert(number, known);
     }
 
-    /// The different sets of scopes among the calls with a key.
+    /// Returns the distinct sets of instrumentation scopes that have described the calls indexed
+    /// under `key`, at most `MAX_SCOPE_SETS`.
     fn scope_sets(&self, key: u64) -> impl Iterator<Item = Described> {
         let next =
             move |from| self.index.range((from, Unbounded)).next().filter(|entry| entry.key == key);
@@ -290,8 +295,10 @@ impl Evidence {
     }
 }
 
-/// Whether nothing that both report tells two calls apart. OpenLLMetry can count one output token
-/// too many. Libraries differ in what they call the model, so equal output counts for more.
+/// Whether two descriptions may be of the same model call: their output tokens and cache tokens
+/// agree, where both report them. The output may differ by one, since OpenLLMetry can count one
+/// token too many. The model's name is compared only if an output count is missing, because
+/// libraries differ in what they call the model.
 fn are_alike(first: &ModelCall, second: &ModelCall) -> bool {
     let both =
         |kind: TokenKind| first.usage.tokens[kind as usize].zip(second.usage.tokens[kind as usize]);

@@ -90,7 +90,8 @@ impl Walk<'_> {
         self.observe(known, window, duration).map(drop)
     }
 
-    /// Counts a span in its own group.
+    /// Counts a span and its duration in its group of the span metrics, but not in derived groups.
+    /// `usual_weight` applies unless the span states a valid sampling weight.
     #[inline(always)]
     pub(super) fn count_duration(
         &mut self,
@@ -162,8 +163,8 @@ impl Walk<'_> {
         self.other_cell(known, window, span)
     }
 
-    /// Finds or adds a cell for a group whose latest cell is of another request, window or weight.
-    /// Returns its index.
+    /// Adds a span to a group whose latest cell cannot take it, because that cell is of another
+    /// request, window or weight. Finds or creates the right cell, and returns its index.
     fn other_cell(&mut self, known: u32, window: u32, span: Observation) -> Result<u32, Broken> {
         let partial = &mut self.walked.partial;
         let group = self.cache.known.get_mut(known);

@@ -153,7 +153,8 @@ impl Walk<'_> {
     }
 }
 
-/// Reads a span on the fast path, with the attributes that are read of its kind.
+/// Reads the span at `range` on the fast path, and stores in `values` the attributes that are
+/// needed for its span kind. `None` if the fast path cannot read it.
 #[inline(always)]
 fn read<'s>(
     bytes: &'s [u8],

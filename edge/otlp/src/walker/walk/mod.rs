@@ -54,7 +54,8 @@ pub(super) struct Walk<'a> {
     window: CurrentWindow,
     /// The index of each window in the request's deltas.
     windows: HashMap<WindowEnd, u32>,
-    /// The cells of groups that have several, by cached group, window and weight.
+    /// The index of a cell by its cached group, window and weight. Only groups with several cells
+    /// in this request are entered, since each cached group remembers its latest cell.
     cells: HashMap<(u32, u32, Weight), u32>,
     /// The index in the walker's cache of each cell's group.
     group_of_cell: Vec<u32>,
@@ -64,7 +65,8 @@ pub(super) struct Walk<'a> {
     new_groups: Vec<NewGroup>,
     /// The size of the encoded groups of all cells, in bytes.
     group_bytes: usize,
-    /// For each [`InstanceKey`], the last resource that had it, and the cached group of both.
+    /// A shortcut to the groups of the instance metrics. For each [`InstanceKey`], it has the last
+    /// resource that was seen with that key, and the cached instance group of the two.
     instances: [Option<(u32, u32)>; InstanceKey::COUNT],
     /// The signature of a span on the slow path, or of an instance.
     signature: Signature,
@@ -187,7 +189,8 @@ impl Walk<'_> {
         self.walked.invalid += 1;
     }
 
-    /// Finds or decodes the resource, wherever it is among the fields.
+    /// Returns the cache index of the resource of an encoded `ResourceSpans`, and decodes the
+    /// resource if it is not cached. It may be anywhere among the message's fields.
     fn resource(&mut self, resource_spans: &[u8]) -> Result<u32, Broken> {
         let mut first: Option<&[u8]> = None;
         // Protobuf allows a message to be split into several fields. Their concatenation is the

@@ -22,8 +22,8 @@ pub(super) struct ModelSpans<'a> {
     pub(super) resource: u32,
     /// The position of the scope's block that is being read.
     pub(super) block: Range<usize>,
-    /// The cached name of the last scope, after the start of its block. Finding the name takes a
-    /// pass over the block.
+    /// The name of the instrumentation scope that was looked up last, with the position at which
+    /// its block starts. It is cached because finding it takes a pass over the block.
     scope: Option<(usize, &'a [u8])>,
     collected: Vec<ModelSpan>,
     collected_bytes: usize,

@@ -11,9 +11,11 @@ use crate::walker::grouping::SpanGroups;
 use crate::walker::known::{Derived, InstanceKey};
 use crate::walker::signature::READ_BEHIND;
 
-/// Marks the number of a signature that is made from an encoded group instead of a span's fields.
+/// The bit in a signature's leading number that says that the signature was made from an encoded
+/// group, and not from a span's fields.
 const DECODED: u64 = 1 << 63;
-/// Marks the number of a signature that is made from a resource and an [`InstanceKey`].
+/// The bit in a signature's leading number that says that the signature was made from a resource
+/// and an [`InstanceKey`].
 const INSTANCE_MARK: u64 = 1 << 62;
 /// The size in bytes of the parts into which an encoded group is split for its signature.
 const ENCODED_PART_BYTES: usize = 32 << 10;
@@ -27,7 +29,9 @@ pub(super) struct NewGroup {
 }
 
 impl Walk<'_> {
-    /// Caches the groups of the pending span with this hash and index.
+    /// Caches the groups of the pending span `at` under its signature, whose hash is `hash`, and
+    /// returns the cache index. `groups` is `None` if span processing drops the span, which is
+    /// cached too.
     #[cold]
     pub(super) fn cache_groups(&mut self, groups: Option<SpanGroups>, hash: u64, at: usize) -> u32 {
         let Some(SpanGroups {
@@ -80,7 +84,8 @@ impl Walk<'_> {
         known
     }
 
-    /// Finds or adds the cached group whose signature is the encoding of this one.
+    /// Returns the cache index of a decoded group, and adds the group if it is missing. Its
+    /// encoding serves as the signature.
     pub(super) fn known_of(&mut self, group: &Group, shortened: bool, has_template: bool) -> u32 {
         let encoded = encode(group);
         // Groups with and without shortened texts are cached separately, so that shortened spans

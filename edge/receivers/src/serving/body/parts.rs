@@ -70,7 +70,7 @@ impl Body {
         self.stream = BodyStream::Refused;
     }
 
-    /// The next part; `None` at the end.
+    /// Waits for the next part of the body. `None` at its end.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, RejectReason> {
         let part = self.stream.next().await?;
         let is_whole = part.is_none() || self.stream.is_whole();

@@ -201,12 +201,14 @@ impl WriteHandler {
 /// The state of a stream of a body's parts.
 struct PartReader {
     body: Body,
-    /// The size of the last part, which has been copied by the time the next one is asked for.
+    /// The size of the part that was returned last. Its bytes are released to flow control when the
+    /// next part is asked for, since it has been copied by then.
     unreleased_bytes: usize,
 }
 
 impl PartReader {
-    /// Releases the last part, and returns the next one with the new state.
+    /// Releases the previous part of the body to flow control. Returns the next part together with
+    /// the reader, or `None` at the end.
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, RejectReason> {
         self.body.release(self.unreleased_bytes);
         let Some(part) = self.body.next().await? else { return Ok(None) };

@@ -8,7 +8,7 @@ use tributary_access::Account;
 use crate::remote_write::WriteOutcome;
 use crate::serving::reject_reason::{RejectReason, reason_of};
 
-/// The error for a request of which nothing is stored.
+/// The error response to a remote write request that is rejected as a whole.
 pub(super) struct Refusal {
     status: StatusCode,
     message: String,

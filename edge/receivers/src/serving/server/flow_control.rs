@@ -79,7 +79,7 @@ pub(crate) struct FlowControlGrant {
     budget: Arc<FlowControlBudget>,
     /// The bytes that the client may still send, or that have been received and not released yet.
     permit: Permit,
-    /// The size to which the window is renewed.
+    /// The size in bytes up to which the connection's flow control window is refilled.
     target_bytes: usize,
     /// The minimum of `target_bytes`: the smallest grant, or one frame.
     min_target_bytes: usize,

@@ -43,8 +43,8 @@ pub(super) fn trim_head<B>(request: Request<B>) -> Request<B> {
     trimmed
 }
 
-/// The path without the query. A path that is too long is replaced by `/`, which does not exist
-/// either.
+/// Returns a URI with only the path, without the query. A path that is too long is replaced by `/`,
+/// which the edge does not serve either.
 fn path(uri: &Uri) -> Uri {
     let path = uri.path();
     if path.len() > MAX_PATH_BYTES { Uri::default() } else { path.parse().unwrap_or_default() }

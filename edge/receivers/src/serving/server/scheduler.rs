@@ -39,7 +39,8 @@ pub(super) struct Scheduler {
     load: Arc<Mutex<Usage>>,
 }
 
-/// A token bucket for CPU time.
+/// The parameters of a token bucket for CPU time. A connection that uses more than its allowance
+/// counts as busy, and has to wait for a permit.
 #[derive(Clone, Copy)]
 struct Allowance {
     /// The CPU time that may be used in one burst.
@@ -50,7 +51,8 @@ struct Allowance {
     rest: Duration,
 }
 
-/// The CPU time that was used, and that the allowance has not yet refilled.
+/// The state of a token bucket for CPU time: how much was used that its `Allowance` has not
+/// refilled yet.
 struct Usage {
     allowance: Allowance,
     used: Duration,
@@ -101,8 +103,9 @@ impl Scheduler {
         }
     }
 
-    /// Waits for a permit, and releases it before the connection is polled. A very large request,
-    /// which leaves Tokio's threads, would otherwise hold it all that time.
+    /// Makes a busy connection wait for a permit, at most for `MAX_WAIT`. The permit is released
+    /// before the connection is polled: a very large request, which is processed outside Tokio's
+    /// threads, would otherwise hold it all that time.
     async fn await_permit(&self) {
         let _permit = timeout(MAX_WAIT, self.permits.acquire()).await;
         // Tokio now runs its other tasks, and polls the sockets.

@@ -31,7 +31,8 @@ impl Stage {
         Stage(Arc::new(Mutex::new(Since::Head(now))))
     }
 
-    /// Records that bytes were read.
+    /// Records that bytes were read. An idle connection thereby begins to wait for the rest of a
+    /// request's head.
     pub(crate) fn bytes_read(&self) {
         let mut since = self.0.lock();
         if let Since::Idle(_) = *since {
