@@ -215,9 +215,9 @@ impl ClusterLink {
     }
 }
 
-/// Keeps the edge from being ready until it has the tenant registry and has signed on. An edge that
-/// has just joined would reject every API key, and exporters do not repeat such requests. And the
-/// volume of an edge that is listed as signed off may be deleted.
+/// Keeps the edge from being ready until it has the tenant registry and has signed on. Without the
+/// registry, it would reject every API key, and exporters do not repeat such requests. And as long
+/// as it is listed as signed off, its volume may be deleted with the data on it.
 fn await_cluster(process: &mut Process, shards: Arc<RemoteShards>) {
     let mut registries = process.access().subscribe();
     let reason = "the edge is new or has signed off, and no core has answered it yet";

@@ -21,7 +21,8 @@ pub(crate) fn check(config: &Config) -> Result<()> {
     kafka::check_sources(config)
 }
 
-/// Starts the receivers and the sources, with forwarding between them and the edge.
+/// Starts the OTLP receivers and the Kafka sources. Their requests pass through the forwarder on
+/// their way to the edge.
 pub(crate) async fn start(
     process: &mut Process,
     listeners: Listeners,

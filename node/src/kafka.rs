@@ -37,7 +37,8 @@ pub(crate) fn check_sources(config: &Config) -> Result<()> {
     Ok(())
 }
 
-/// Starts to read the sources. They stop with the receivers.
+/// Starts to read OTLP from the configured Kafka sources. They stop together with the OTLP
+/// receivers.
 pub(crate) fn start_sources(
     process: &mut Process,
     edge: &EdgeHandle,

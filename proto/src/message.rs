@@ -30,7 +30,7 @@ pub enum ProducerMessage {
         until: Seq,
     },
     /// The producer's process has ended, and its last batch for this shard has the number `after`.
-    /// With zero, the shard closes the producer whichever batches it has.
+    /// If `after` is zero, the shard closes the producer regardless of which batches it has.
     Close {
         producer: ProducerId,
         after: Seq,

@@ -14,9 +14,10 @@ pub trait ReplicaElector: Send + Sync + 'static {
 }
 
 impl ElectedReplica {
-    /// The age of an election at which the next request of the elected replica renews it.
+    /// The age of an HA pair's election at which the next request of the elected replica renews it.
     pub const RENEW_AFTER: Duration = Duration::from_secs(15);
-    /// The age of an election at which another replica can take over.
+    /// How long an HA pair's election may go without a renewal before the other replica can take
+    /// over.
     pub const FAILOVER_AFTER: Duration = Duration::from_secs(30);
 
     /// The time since the election was last renewed.

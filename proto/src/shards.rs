@@ -43,7 +43,8 @@ pub trait Shards: Send + Sync + 'static {
         Ok(EdgeProducers::default())
     }
 
-    /// Waits until the cluster has recorded a loss. The ids in the report need not be set.
+    /// Reports a data loss of an edge, and waits until the cluster has recorded it. The ids in the
+    /// report need not be set.
     async fn report_loss(&self, _edge: EdgeId, _report: ReportLoss) -> Result<(), String> {
         Ok(())
     }

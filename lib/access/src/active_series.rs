@@ -15,7 +15,8 @@ pub(crate) struct ActiveSeries {
     began: Instant,
     /// The current minute, counted from `began`.
     minute: u32,
-    /// The minute of each series' last sample. Half of an id is enough to count by.
+    /// The minute of each series' last sample. The key is 64 of the 128 bits of the series' id,
+    /// which is enough for counting.
     last_minute: HashMap<u64, u32>,
 }
 

@@ -38,10 +38,11 @@ pub enum Permission {
     Data(Scope),
     /// The scope `read` for each tenant of the request, which may list several, as in `a|b`.
     ReadTenants,
-    /// The scope `read` or `rules` for the tenant of the request, or what `Observe` needs.
+    /// Reading rules. It needs the scope `read` or `rules` for the tenant of the request, or an
+    /// operator's API key, which may be read-only.
     ReadRules,
-    /// The scope `rules` for the tenant of the request, or what `Operate` needs. The caller counts as
-    /// an operator only in the second case.
+    /// Changing rules. It needs the scope `rules` for the tenant of the request, or an operator's
+    /// API key that is not read-only. The caller counts as an operator only in the second case.
     ChangeRules,
     /// An operator's API key, which may be read-only.
     Observe,
@@ -62,8 +63,8 @@ impl Permission {
 /// The sender of an authorized request, and the tenant for which it acts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
-    /// The tenant to whose shares the request counts. With [`Permission::Data`], the request may
-    /// also use its data.
+    /// The tenant that is charged for the resources that the request uses. With
+    /// [`Permission::Data`], the request may also use its data.
     pub tenant: Tenant,
     /// Whether the response may contain the cluster status and the names of other tenants.
     pub is_operator: bool,

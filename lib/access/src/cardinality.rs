@@ -13,7 +13,8 @@ use tributary_span_names::ServiceTemplates;
 pub struct Restrictions {
     /// True if the tenant has reached its limit of label sets, so that no service gets new ones.
     pub is_full: bool,
-    /// By service, the [labels](tributary_model::LimitedLabel) that get only frequent new values.
+    /// The restricted [labels](tributary_model::LimitedLabel) of each service. The edges accept a
+    /// new value of such a label only if it is frequent.
     pub labels: BTreeMap<String, Vec<String>>,
     /// The services for which the edges send samples of span names.
     pub sampled_services: BTreeSet<String>,

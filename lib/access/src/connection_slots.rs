@@ -35,7 +35,8 @@ use crate::key::Principal;
 
 const AFTER_RESPONSE: Duration = Duration::from_secs(1);
 const AFTER_ACCEPT: Duration = Duration::from_millis(100);
-/// The connection of a stranger counts as this many connections of a tenant.
+/// When a connection is chosen for eviction, one that has not presented a valid API key counts as
+/// this many connections of a tenant.
 const STRANGER_WEIGHT: usize = 4;
 /// The value of `responded_us` before the first response.
 const NEVER: u64 = u64::MAX;
@@ -46,11 +47,11 @@ pub struct ConnectionSlots(Mutex<SlotTable>);
 /// The connections that a server is willing to evict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Evictable {
-    /// Only connections that are not protected. It suits requests that end quickly, and whose
-    /// clients would send them again.
+    /// A connection may be evicted only if it is not protected by a running or recent request, or
+    /// by being new. This suits requests that end quickly, and whose clients would send them again.
     Unprotected,
-    /// Any connection. It suits requests that may take long, with which a tenant could otherwise
-    /// protect all connections.
+    /// Any connection may be evicted, even during a request. This suits requests that may take
+    /// long, with which a tenant could otherwise protect all connections.
     All,
 }
 
@@ -208,8 +209,9 @@ impl ConnectionActivity {
         self.last_response().unwrap_or(self.opened)
     }
 
-    /// Whether a request is in progress, or the connection is new or has had a response recently.
-    /// Responses do not protect a stranger, who could ask for a rejection every second.
+    /// Whether the connection is protected from eviction: it has a request in progress, is new, or
+    /// has had a response recently. Responses do not protect a client without a valid API key,
+    /// which could ask for a rejection every second.
     pub fn is_protected(&self) -> bool {
         let until = match (self.tenant.get(), self.last_response()) {
             (Some(_), Some(responded)) => responded + AFTER_RESPONSE,

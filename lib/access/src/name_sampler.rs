@@ -12,10 +12,11 @@ use tributary_span_names::ServiceNameSample;
 /// their services.
 const MAX_REPORT_BYTES: usize = 512 << 10;
 const MAX_SERVICE_BYTES: usize = 256 << 10;
-/// The shortest interval between two reports. The interval is a tenth of the time since the tenant
-/// registry last changed, so reports become rare once the cores learn nothing new.
+/// The shortest interval between two reports of sampled span names to the cores. The interval is a
+/// tenth of the time since the tenant registry last changed, so reports become rare once the cores
+/// learn nothing new.
 pub(crate) const MIN_PAUSE: Duration = Duration::from_secs(10);
-/// The longest interval between two reports.
+/// The longest interval between two reports of sampled span names to the cores.
 pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(120);
 
 #[derive(Default)]

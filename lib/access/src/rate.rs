@@ -39,7 +39,8 @@ impl Rate {
         Rate { level: 0.0, leaked_at: now, total: 0, measured_from: (now, 0), per_second: 0.0 }
     }
 
-    /// Returns the number of seconds to wait, if the bucket is full.
+    /// Returns the seconds that a client has to wait if it has exceeded `limit` per second and used
+    /// up its burst. Returns `None` if it may send now.
     pub fn wait_s(&mut self, limit: Option<u64>, now: Instant) -> Option<u64> {
         let elapsed = now - std::mem::replace(&mut self.leaked_at, now);
         let Some(limit) = limit.map(|limit| limit as f64) else {
@@ -56,7 +57,7 @@ impl Rate {
         self.total += amount;
     }
 
-    /// Fills the bucket without changing the measured rate.
+    /// Counts `amount` against the rate limit, without adding it to the measured rate.
     pub fn fill(&mut self, amount: u64) {
         self.level += amount as f64;
     }

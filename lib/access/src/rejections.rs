@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The interval at which each reason is logged. Some SDKs do not print the message in a response.
+/// The minimum interval between two log lines about the same reason for rejecting a tenant's data.
+/// The node logs it because some SDKs do not print the message in a response.
 const LOG_EVERY: Duration = Duration::from_secs(60);
-/// A reason is reported to the tenant until it has not occurred for this long.
+/// A reason for rejecting data is reported to the tenant until it has not occurred for this long.
 const RECENT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
@@ -16,7 +17,8 @@ pub(crate) struct Rejections(BTreeMap<&'static str, ReasonCounts>);
 #[derive(Debug)]
 struct ReasonCounts {
     total: u64,
-    /// The part of `total` since the last gap of [`RECENT`].
+    /// The items that were rejected for this reason lately. The count starts again after a time of
+    /// [`RECENT`] without a rejection.
     recent: u64,
     last: Instant,
     log_next: Instant,

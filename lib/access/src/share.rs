@@ -14,7 +14,7 @@ pub struct QueueShare {
     held: u64,
 }
 
-/// Additions of one tenant between two positions.
+/// The amount that one tenant has added to the queue between the positions `from` and `to`.
 #[derive(Debug)]
 struct Segment {
     from: u64,

@@ -21,8 +21,9 @@ pub struct TenantSpec {
     pub tail_sampling: Option<TailSampling>,
     pub otlp_metrics: Option<OtlpMetrics>,
     pub ha_pairs: Option<HaLabels>,
-    /// True if `job` and the cutover are on unless `metrics` says otherwise. It is not in the
-    /// tenant's file, and stays false for a tenant that is older than format level 2.
+    /// Whether the label `job` and the cutover from stored span metrics are on by default, unless
+    /// `metrics` says otherwise. It is not in the tenant's file, and stays false for a tenant that
+    /// was created before format level 2.
     pub has_collector_defaults: bool,
 }
 
@@ -176,7 +177,8 @@ pub struct MetricRules {
     pub dependencies: Option<bool>,
     /// Whether the tokens of calls to language models are counted. `None` means that they are.
     pub llm_tokens: Option<bool>,
-    /// The tenant's own sums. They replace built-in ones of the same name.
+    /// The counters that the tenant has defined to add up a numeric span attribute. They replace
+    /// built-in ones of the same name.
     pub sums: Vec<AttributeSum>,
     /// The names under which queries see the span metrics. It is a part of the tenant's
     /// [views](crate::TenantRegistry::metric_views), as are `job`, `cutover` and `prices`.

@@ -116,7 +116,7 @@ impl TenantRegistry {
         self.retention(tenant, |retention| retention.samples_ms)
     }
 
-    /// How long the tenant's single windows are kept.
+    /// How long the tenant's span metrics are kept at full resolution, as single windows.
     pub fn raw_retention(&self, tenant: &Tenant) -> Duration {
         self.retention(tenant, |retention| retention.raw_ms)
     }

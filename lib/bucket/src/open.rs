@@ -27,7 +27,8 @@ const MAX_RETRIES: usize = 4;
 const ENDPOINT_VARIABLES: [&str; 4] =
     ["AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AZURE_STORAGE_ENDPOINT"];
 
-/// Gives a builder the variables that it knows, and the settings that all clouds share.
+/// Creates the `object_store` builder of one cloud for a bucket. It applies the environment, those
+/// of `$variables` that the builder recognises, and the retry settings that all clouds share.
 macro_rules! configured {
     ($builder:ty, $bucket:expr, $variables:expr) => {{
         let mut builder = <$builder>::from_env();

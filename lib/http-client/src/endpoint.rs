@@ -27,7 +27,8 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 /// The slowest upload that is tolerated, as on a slow link that other requests share. A request's
 /// timeout is extended by the time that its body needs at this rate.
 const SLOWEST_BYTES_PER_SECOND: usize = 16 << 10;
-/// The headers whose last word is a secret, also if no placeholder stands for it.
+/// The request headers whose value ends with a secret, as in `Bearer TOKEN`. It is redacted from
+/// the server's texts, even if it did not come from a placeholder.
 const SECRET_HEADERS: [&str; 2] = ["authorization", "x-amz-security-token"];
 
 pub struct Endpoint {
@@ -40,12 +41,13 @@ pub struct Endpoint {
 
 pub struct Request<'a> {
     pub method: Method,
-    /// A URL in place of the endpoint's own, which the server has named.
+    /// A URL that replaces the endpoint's own for this request, such as one that an OpenID provider
+    /// has named.
     pub url: Option<&'a str>,
     /// The text that is appended to the endpoint's URL.
     pub path: &'a str,
     pub query: &'a [(&'a str, String)],
-    /// The headers of the protocol.
+    /// The headers that the protocol requires, in addition to those in the endpoint's settings.
     pub headers: &'a [(&'a str, &'a str)],
     /// The value of `${tenant}`.
     pub tenant: &'a str,

@@ -10,7 +10,8 @@ use tributary_runtime::{Cause, Outcome};
 /// The most bytes that are read beyond the limit of a body, in order to reach its trailers.
 const MAX_SKIPPED_BYTES: usize = 4 << 20;
 const MAX_TEXT_CHARS: usize = 500;
-/// A shorter value is not redacted, because it would match parts of ordinary words.
+/// The minimum length of a secret that is redacted from a server's text. A shorter one would match
+/// parts of ordinary words.
 const MIN_SECRET_BYTES: usize = 6;
 
 /// The beginnings of the responses with which Go and NGINX reject plain HTTP on a TLS port, and

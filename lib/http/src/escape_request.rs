@@ -37,7 +37,8 @@ enum Position {
 const READ_BYTES: usize = 8 << 10;
 /// A request with one of these headers may have a body.
 const BODY_HEADERS: [&[u8]; 2] = [b"content-length:", b"transfer-encoding:"];
-/// Number of bytes of a header line that are compared.
+/// The number of bytes at the start of a header line that are kept, to compare them with
+/// `BODY_HEADERS`.
 const LONGEST_HEADER: usize = BODY_HEADERS[1].len();
 
 impl<S> EscapeRequest<S> {

@@ -37,8 +37,9 @@ use crate::write_timeout::WriteTimeout;
 const MAX_HTTP2_AGE: Duration = Duration::from_secs(300);
 /// The maximum number of concurrent requests on one HTTP/2 connection.
 const MAX_HTTP2_STREAMS: u32 = 16;
-/// A request that follows a response this soon lets other connections run first. Otherwise a client
-/// could send hundreds at once, and keep a thread until all are served.
+/// A request that arrives this soon after the previous response on its connection counts as
+/// pipelined, and yields to other connections first. Otherwise a client could send hundreds at
+/// once, and keep a thread until all are served.
 const PIPELINED_WITHIN: Duration = Duration::from_micros(100);
 
 #[derive(Clone, Debug)]

@@ -13,7 +13,7 @@ use futures::{Stream, StreamExt, stream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-/// The size that the chunks of such a body should have.
+/// The size that the chunks passed to `timed_body` should have.
 pub const CHUNK_BYTES: usize = 64 << 10;
 /// How long a client may take to read one chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(20);

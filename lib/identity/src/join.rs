@@ -19,10 +19,11 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 
 pub struct JoinOptions {
     pub role: Role,
-    /// The admin ports of cores.
+    /// The addresses of the cores' admin ports, at which the node asks to join.
     pub cores: Vec<String>,
     pub token: JoinToken,
-    /// The node's name, if it is free and the token has none.
+    /// The name that the node asks for. It gets that name if it is free and the join token
+    /// prescribes none.
     pub wanted_name: String,
     /// The region of an edge whose token is for any region.
     pub region: String,

@@ -34,7 +34,7 @@ const FIRST_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 pub struct IdentityOptions {
     pub role: Role,
-    /// Host names for a core's certificate, in front of those of its token.
+    /// Host names for a core's certificate, which lists them before those of its join token.
     pub hosts: Vec<String>,
     /// The IP address on which the node listens, which a core's certificate names too.
     pub ip: Option<IpAddr>,
@@ -50,7 +50,8 @@ pub struct NodeIdentity {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) ca_changed: Notify,
     record: Mutex<IdentityRecord>,
-    /// Held while the record is written, so that an older one cannot overtake a newer one.
+    /// The node's data folder. The lock is held while the identity record is written, so that an
+    /// older record cannot overwrite a newer one.
     files: tokio::sync::Mutex<Arc<dyn Files>>,
 }
 

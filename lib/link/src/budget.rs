@@ -30,12 +30,13 @@ pub(crate) const STREAM_WINDOW_BYTES: usize = 5 << 18;
 /// The bytes that may be buffered for an edge's waiting requests. Further requests are rejected,
 /// and the edge sends them again.
 const WAITING_BYTES: usize = 48 << 20;
-/// The bytes that are buffered for one connection of an edge. Waiting requests cannot fill them, so
-/// those that run get their data.
+/// The flow control window of one connection of an edge, in bytes. It is larger than what waiting
+/// requests may fill, so that running requests still get their data.
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 2 * WAITING_BYTES as u32;
 /// The maximum number of connections of one edge. A further one closes the oldest.
 const MAX_CONNECTIONS: usize = 4;
-/// The name under which forwarded proposals hold memory. No peer can have it.
+/// The pseudo peer name under which the proposals that other cores forward are charged to a memory
+/// pool. No real peer can have it.
 const FORWARDED: &str = "forwarded proposals";
 
 /// The memory for the requests that a core serves.
@@ -47,11 +48,12 @@ pub struct RequestMemory {
     edges: Mutex<BTreeMap<PeerKey, Weak<PeerBudget>>>,
 }
 
-/// The name of a peer, which is a tenant of the pools.
+/// The name of a peer, by which a memory pool accounts for that peer's share.
 type PeerKey = Arc<str>;
 
-/// The two memory pools of one role: for requests as they arrive, and for their inflated form. A
-/// request takes from `received` first, so no two requests wait for each other.
+/// The two memory pools for the requests of either all edges or all cores: for requests as they
+/// arrive, and for their inflated form. A request takes from `received` first, so two requests
+/// cannot deadlock.
 #[derive(Clone)]
 struct Pools {
     received: Budget<PeerKey>,
@@ -69,8 +71,8 @@ pub(crate) struct PeerBudget {
 }
 
 impl RequestMemory {
-    /// The least memory, with which each pool holds two of the largest requests. So one edge never
-    /// has more than half of a pool.
+    /// The minimum memory for requests, in bytes. With it each pool holds two of the largest
+    /// requests, so one edge never has more than half of a pool.
     pub const MIN_BYTES: usize = POOLS * 2 * LARGEST_FRAME_BYTES;
 
     /// Divides `bytes` of memory among the pools. Less than [`MIN_BYTES`](Self::MIN_BYTES) is

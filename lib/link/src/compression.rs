@@ -73,7 +73,8 @@ impl Default for Inflater {
 }
 
 impl Inflater {
-    /// Waits until all earlier requests are inflated.
+    /// Waits until all earlier requests of the connection are inflated, and returns the right to
+    /// inflate the one with this header.
     pub async fn turn(&self, header: Compressed) -> io::Result<Turn<'_>> {
         let is_due = |next: &Option<u64>| next.is_none_or(|next| next >= header.position);
         let _ = self.next.subscribe().wait_for(is_due).await;

@@ -27,9 +27,10 @@ pub(crate) const ALPN: &[u8] = b"tributary/1";
 /// A connection between cores is dead after this long without any response.
 const CORE_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const CORE_KEEP_ALIVE: Duration = Duration::from_millis(500);
-/// An edge's connection is dead after this long without any response. An edge may be three seconds
-/// away, and pays for each byte. It notices a dead core after 4 to 6 seconds, or after three times
-/// QUIC's probe timeout if that is longer.
+/// The idle timeout of an edge's connection: it is dead after this long without any response. It is
+/// longer than that between cores, since an edge may have a round trip of three seconds, and pays
+/// for each byte. An edge notices a dead core after 4 to 6 seconds, or after three times QUIC's
+/// probe timeout if that is longer.
 pub(crate) const EDGE_IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) const EDGE_KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// The round trip that QUIC assumes at first. It repeats an unanswered first packet after three
@@ -42,7 +43,8 @@ pub(crate) const MAX_REQUESTS: u32 = 1024;
 #[derive(Clone, Debug)]
 pub struct Identity {
     name: PeerName,
-    /// All clones share the certificate, so that a renewal reaches every link.
+    /// The node's current certificate and trusted CAs. All clones share them, so that a renewal
+    /// reaches every link.
     credentials: watch::Sender<Credentials>,
     congestion_control: CongestionControl,
 }

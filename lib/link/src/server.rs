@@ -75,8 +75,8 @@ struct Shared {
     logged: Mutex<Option<Instant>>,
 }
 
-/// The number of handshakes under way above which a peer has to show that it receives packets at
-/// its address. One address may have twice this number.
+/// The number of QUIC handshakes under way from which a new peer has to prove its address with a
+/// QUIC retry. One IP address may have at most twice this number under way.
 const FEW_HANDSHAKES: usize = 64;
 /// The most QUIC handshakes that may be under way. Further connections are refused.
 const MAX_HANDSHAKES: usize = 1024;

@@ -38,9 +38,11 @@ pub const IDLE_THREAD_LIFETIME: Duration = Duration::from_millis(50);
 
 /// A thread adds its count to the total when it reaches this many bytes.
 const THREAD_BATCH_BYTES: i64 = 32 << 10;
-/// A thread gives up its pages each time that it has freed this many bytes.
+/// The bytes that a thread has to free before `release_thread_pages` hands its pages back to the
+/// allocator.
 const RELEASE_AFTER_BYTES: i64 = 1 << 20;
-/// The least time between two periodic releases. After each, the thread has to find pages again.
+/// The minimum interval at which `release_thread_pages_periodically` hands a thread's pages back to
+/// the allocator. After each release, the thread has to find pages again.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
 
 static ALLOCATED: AtomicI64 = AtomicI64::new(0);
@@ -49,14 +51,15 @@ static ALLOCATED_BY_QUERIES: AtomicI64 = AtomicI64::new(0);
 
 /// The bytes that a thread has allocated. Freed memory counts as negative.
 struct ThreadCount {
-    /// Bytes that are not added to the total yet.
+    /// The bytes that this thread has allocated, and not yet added to the total of the process.
     pending: Cell<i64>,
     /// Whether the thread is polling a query.
     is_in_query: Cell<bool>,
     /// Bytes that were added to `ALLOCATED_BY_QUERIES`, and not yet to the query that is being
     /// polled.
     query_bytes: Cell<i64>,
-    /// Bytes by which the count has fallen since the thread last gave up its pages.
+    /// The bytes that this thread has freed, net of its allocations in each batch, since it last
+    /// handed its pages back to the allocator.
     freed: Cell<i64>,
 }
 
@@ -129,12 +132,13 @@ pub fn allocated_bytes() -> usize {
 /// Resident memory that this allocator did not allocate.
 struct OtherMemory {
     start: OnceLock<Instant>,
-    /// Time of the next reading, in milliseconds since `start`.
+    /// When the resident memory is read next, in milliseconds since `start`.
     next_reading_ms: AtomicU64,
     bytes: AtomicU64,
     /// When freed memory was last collected, in milliseconds since `start`.
     collected_ms: AtomicU64,
-    /// True if the last collection of freed memory returned more than a tenth of this memory.
+    /// Whether the last return of freed memory to the kernel has reduced the resident memory beyond
+    /// the allocations by more than a tenth.
     has_helped: AtomicBool,
 }
 
@@ -148,13 +152,14 @@ static OTHER_MEMORY: OtherMemory = OtherMemory {
 
 static SOFT_LIMIT_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
 
-/// If the process holds more than this, or a quarter of the soft limit, beyond what it has
-/// allocated, freed memory is returned at once. The allocator returns it only while more is being
-/// freed, which does not happen while an edge rejects all requests.
+/// Freed memory is returned to the kernel at once if the resident memory exceeds the allocated
+/// memory by more than this, or by more than a quarter of the soft limit. By itself, the allocator
+/// returns it only while more is being freed, which does not happen while an edge rejects all
+/// requests.
 const COLLECT_ABOVE_BYTES: u64 = 256 << 20;
 const COLLECTION_INTERVAL_MS: u64 = 1000;
-/// The time between collections after one that returned little, while the soft limit is far: the
-/// memory is RocksDB's, or in use.
+/// The interval between two attempts to return freed memory to the kernel, if the last one returned
+/// little and the soft limit is far. The memory is then RocksDB's, or in use.
 const LONG_COLLECTION_INTERVAL_MS: u64 = 60_000;
 
 const READING_INTERVAL_MS: u64 = 10;

@@ -26,12 +26,14 @@ use crate::{ALLOCATED_BY_QUERIES, THREAD_COUNT, queries_bytes};
 /// The memory that a query may have.
 #[derive(Clone, Debug)]
 pub enum QueryBudget {
-    /// A part of `all_bytes`, which all queries share. For a large part it needs the memory lock.
+    /// The query may use a part of `all_bytes`, which all queries share. For a large part it needs
+    /// the memory lock, which only one query holds at a time.
     Shared { tenant: Tenant, all_bytes: usize },
-    /// As much of `all_bytes` as other queries leave free. It is for the reads of other cores,
-    /// which cannot wait for the memory lock.
+    /// The query may use as much of `all_bytes` as other queries leave free. This is for the reads
+    /// of other cores, which cannot wait for the memory lock.
     Free { all_bytes: usize },
-    /// Up to `bytes`, however much other queries use. It is for rules.
+    /// The query may use up to `bytes`, however much other queries use. This is for the queries of
+    /// rules.
     Own { bytes: usize },
 }
 
@@ -128,8 +130,9 @@ impl QueryMemory {
         if fits { Ok(()) } else { Err(QueryMemoryError::Short) }
     }
 
-    /// Whether a query without the memory lock may go on, if all queries together then use
-    /// `total_bytes`. It tries to take the lock if the shared quarter does not suffice.
+    /// Whether a query that does not hold the memory lock may go on, if all queries together then
+    /// use `total_bytes`. The queries without the lock share a quarter of `limit_bytes`. If that
+    /// does not suffice, this one tries to take the lock.
     fn share_or_lock(
         self: &Arc<Self>,
         tenant: &Tenant,
@@ -192,8 +195,8 @@ impl CountedQuery<()> {
         counted(&self.memory, step)
     }
 
-    /// Whether a part has failed because another query had the memory lock. It is `false` again
-    /// after the call.
+    /// Whether this query was denied memory because another query held the memory lock. The call
+    /// resets the flag.
     pub fn needs_lock(&self) -> bool {
         self.memory.was_refused.swap(false, Relaxed)
     }
@@ -227,7 +230,7 @@ impl<T> CountedQuery<T> {
         CountedQuery { part: Some(Box::pin(part)), memory }
     }
 
-    /// Wraps `part` as another part of this query.
+    /// Wraps a future or a value, so that its memory counts toward this query too.
     pub fn with<B>(&self, part: B) -> CountedQuery<B> {
         CountedQuery { part: Some(Box::pin(part)), memory: self.memory.clone() }
     }
@@ -240,7 +243,8 @@ fn counted<R>(memory: &Arc<QueryMemory>, step: impl FnOnce() -> R) -> R {
 }
 
 fn count_memory<R>(memory: &Arc<QueryMemory>, step: impl FnOnce() -> R) -> R {
-    /// Ends the count even if the query panics.
+    /// A guard for the time in which a thread's allocations count toward a query. Dropping it
+    /// restores the thread's earlier state, even if the query panics.
     struct Step<'a> {
         memory: &'a QueryMemory,
         // The state of the thread before the step, which may be inside another step.

@@ -22,9 +22,9 @@ pub struct BackupState {
     pub ca: Option<Fingerprint>,
     /// The fingerprint of the key that has encrypted the last upload of the cluster metadata.
     pub key: String,
-    /// The shards whose tables are in the bucket.
+    /// The backup progress of each shard whose RocksDB tables have been uploaded.
     pub shards: BTreeMap<u16, ShardBackup>,
-    /// The number of the latest request to upload the tables of all shards.
+    /// The sequence number of the latest request that all shards upload their RocksDB tables again.
     pub tables_round: u64,
     /// The number of the latest request to verify the backup.
     pub verification_round: u64,
@@ -47,11 +47,13 @@ pub struct ShardBackup {
     pub tables_exported: Timestamp,
     /// The id of the core that has exported the latest tables.
     pub tables_core: u64,
-    /// The round of requests for which the latest tables were exported.
+    /// The sequence number of the upload request (`BackupState::tables_round`) for which the
+    /// shard's latest tables were exported.
     pub tables_round: u64,
 }
 
-/// The latest period whose entries some shard had to purge before they were uploaded.
+/// The latest period that the backup lacks, because some shard had to purge its log entries before
+/// they were uploaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackupGap {
     pub from: Timestamp,
@@ -75,7 +77,8 @@ pub struct UploadedEntries {
     pub timeline: Timeline,
     pub first: u64,
     pub end: u64,
-    /// A time at which the shard had applied no entries beyond these, if there was one.
+    /// The time up to which this upload makes the shard's backup complete: the shard had then
+    /// applied no entries beyond `end`. It is `None` if no such time is known.
     pub complete_until: Option<Timestamp>,
 }
 

@@ -171,8 +171,9 @@ impl ClusterMetadata {
     }
 
     /// The scope that limits what an edge may send, or `None` if it may send anything. The cores
-    /// register each id before its first message, so an unknown one was forgotten, perhaps with
-    /// requests under way. It gets a scope without tenants, if any node has a scope.
+    /// register each edge's id before its first message, so an unknown id is that of an edge that
+    /// was forgotten, perhaps with requests under way. If any node has a scope, such an edge gets a
+    /// scope that allows no tenant.
     pub fn scope_of(&self, edge: EdgeId) -> Option<&EdgeScope> {
         static NO_TENANTS: EdgeScope =
             EdgeScope { tenants: Some(BTreeSet::new()), labels: BTreeMap::new(), max_rate: 0 };

@@ -29,8 +29,9 @@ impl DeleteLog {
         &self.requests
     }
 
-    /// The deletes from a number on. `None` if some of them are no longer kept. A number beyond the
-    /// log is from a core that is further on.
+    /// Returns the deletes from the sequence number `number` on, or `None` if some of them are no
+    /// longer kept. A number beyond the end of the log gives an empty result: it comes from a core
+    /// that has applied more.
     pub fn since(&self, number: u64) -> Option<&[Bytes]> {
         let number = number.clamp(self.first >> 32 << 32, self.next());
         self.requests.get(usize::try_from(number.checked_sub(self.first)?).ok()?..)

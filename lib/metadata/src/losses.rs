@@ -55,8 +55,9 @@ impl Losses {
         self.0.iter().filter(|loss| !loss.is_acknowledged)
     }
 
-    /// Whether recording a loss would add nothing. Edges notice a loss of any cause as missing
-    /// batches, and an acknowledged loss does not come back because one more of them has.
+    /// Whether a recorded data loss already covers `loss`. Edges notice a loss of any cause as
+    /// missing batches, so an acknowledged loss covers such reports whatever its own cause, and
+    /// does not reappear with each further edge.
     pub fn has(&self, loss: &DataLoss) -> bool {
         let may_be_consequence = loss.causes.iter().eq(&[LossCause::MissingBatches]);
         // Each edge that leaves its scope is named, also right after an acknowledgement.
@@ -76,8 +77,9 @@ impl Losses {
         })
     }
 
-    /// Adds a loss, or widens an unacknowledged one of the same tenants whose period overlaps. The
-    /// tenants of one scope have only one, so an edge cannot fill the list.
+    /// Adds a data loss, or widens an unacknowledged one of the same tenants whose period overlaps.
+    /// A loss that is limited to some tenants is merged even without an overlap, so that an edge
+    /// with a scope cannot fill the list.
     pub fn record(&mut self, loss: DataLoss) {
         if self.has(&loss) {
             return;

@@ -50,18 +50,21 @@ pub struct Membership {
     pub trusted_cas: Option<TrustedCas>,
 }
 
-/// The order to a core to make the first replica of a shard's new timeline.
+/// The order to a core to rebuild a shard, by creating the first replica of the shard's new
+/// timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rebuild {
     pub core: u64,
     /// The time up to which the backup is restored, or `None` to restore all of it.
     pub until: Option<Timestamp>,
-    /// Whether the shard begins empty if neither a replica nor the backup has it, and begins
-    /// before a gap in the backup. Otherwise it waits for the operator.
+    /// Whether the rebuild may lose data. If so, the shard begins empty if neither a replica nor
+    /// the backup has it, and is restored only up to a gap in the backup. Otherwise the rebuild
+    /// waits for the operator in these cases.
     pub accepts_loss: bool,
 }
 
-/// An entry of a shard's log, by its index and a hash of its content.
+/// An entry of a shard's log that no replica could apply, and that an operator has skipped. It is
+/// identified by its index and a hash of its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SkippedEntry {
     pub shard: u16,

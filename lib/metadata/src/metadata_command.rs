@@ -117,13 +117,15 @@ pub enum MetadataCommand {
     ChangeRollout(RolloutChange),
     PutRuleFiles {
         files: DocumentChanges,
-        /// The [digests](crate::document_digest) that some files must have now. It needs format level 2.
+        /// A precondition: the [digests](crate::document_digest) that these rule files must have
+        /// before the change. It needs format level 2.
         expected: BTreeMap<Arc<str>, u64>,
     },
     /// Makes all replicas of a shard discard the data of an entry.
     SkipEntry(SkippedEntry),
-    /// Stops all replicas of a shard, and has a core begin this timeline, unless the shard has
-    /// reached it already.
+    /// Begins the rebuild of a shard: stops all its replicas, and orders `core` to create the first
+    /// replica of the new `timeline`. It has no effect if the shard has reached that timeline
+    /// already.
     BeginRebuild {
         shard: u16,
         timeline: Timeline,

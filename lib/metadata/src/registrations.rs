@@ -30,19 +30,22 @@ pub struct Registrations {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Token {
     pub is_for_cores: bool,
-    /// The name of the node without its role. Only a token with a name can replace an earlier node.
+    /// The name that the joining node gets, without `core/` or `edge/`. Only a token with a name
+    /// can replace an earlier node.
     pub name: Option<String>,
     /// The region of an edge, which may be [`Token::ANY_REGION`], or the zone of a core.
     pub location: String,
     pub hosts: Vec<String>,
     pub uses_left: u32,
     pub expires: Timestamp,
-    /// The scope of the edges, without their region. Tokens of format level 1 have none.
+    /// The limits on what the edges that join with this token may send, not including their region.
+    /// Tokens of format level 1 have none.
     pub scope: Option<EdgeScope>,
 }
 
 impl Token {
-    /// The region of a token with which each edge names its own region and hosts.
+    /// The value of `location` for a token that is valid in any region. Each edge that joins with
+    /// it names its own region and hosts.
     pub const ANY_REGION: &str = "*";
 
     /// The id by which operators name the token with this hash.
@@ -72,7 +75,8 @@ pub struct Applicant {
     pub token: Fingerprint,
     pub key: String,
     pub is_core: bool,
-    /// The name that the node asks for. It is valid, has no role, and leaves space for a suffix.
+    /// The name that the node asks for. It is a valid name without `core/` or `edge/`, and short
+    /// enough for a suffix to be added.
     pub wanted_name: String,
     pub now: Timestamp,
     /// The region that an edge asks for. It counts only if the token is for any region.

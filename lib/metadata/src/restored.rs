@@ -23,7 +23,7 @@ pub struct RestoredState {
     /// The cluster's new generation, which is higher than all earlier ones.
     pub generation: u16,
     pub until: Option<Timestamp>,
-    /// Whether the result is a cluster of its own, which knows none of the old nodes.
+    /// Whether the restore creates a separate cluster, which knows none of the old cluster's nodes.
     pub is_copy: bool,
 }
 
@@ -62,7 +62,7 @@ impl RestoredState {
         membership
     }
 
-    /// The first cluster metadata, of which only the core `id` has a replica.
+    /// The initial metadata of the restored cluster, in which only the core `id` has replicas.
     pub fn first_metadata(&self, id: u64, membership: Membership) -> ClusterMetadata {
         let mut old = self.metadata.clone();
         let mut first = ClusterMetadata::first(membership);

@@ -35,7 +35,8 @@ pub struct Rollout {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Installation {
     pub release: String,
-    /// Whether a timer on the node installs what Terraform publishes.
+    /// Whether the node upgrades itself: a timer on it installs the releases that Terraform
+    /// publishes.
     pub is_automatic: bool,
     pub lock: Option<UpgradeLock>,
     /// The releases that have failed here, each with the reason. The latest one is last.
@@ -165,8 +166,8 @@ impl Rollout {
     }
 }
 
-/// The part of a release's name that stands for its archive. The rest stands for the node's
-/// configuration.
+/// The part of a release's name before the `+`, which identifies the release archive. The rest
+/// identifies the node's configuration.
 pub fn archive_of(release: &str) -> &str {
     release.split_once('+').map_or(release, |(archive, _)| archive)
 }

@@ -34,8 +34,8 @@ pub struct Evaluator {
 pub enum RuleChange {
     Claim(Evaluator),
 
-    /// Writes or deletes states. It is rejected unless `evaluator` is the present one, or `None`,
-    /// which stands for an operator.
+    /// Writes or deletes states of rule groups and backfills. It is rejected unless `evaluator` is
+    /// the current evaluator of rules, or is `None`, which stands for an operator.
     PutStates {
         evaluator: Option<Evaluator>,
         states: DocumentChanges,
@@ -60,7 +60,8 @@ impl RuleStates {
     }
 }
 
-/// A hash by which a command says which document it expects. That of a missing one is zero.
+/// The hash of a document, such as a rule file, by which a command states the content that it
+/// expects to replace. It is zero for a missing document.
 pub fn document_digest(document: Option<&Bytes>) -> u64 {
     document.map_or(0, |document| xxhash_rust::xxh3::xxh3_64(document))
 }

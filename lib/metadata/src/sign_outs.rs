@@ -11,7 +11,8 @@ const MAX_USERS: usize = 10_000;
 pub struct SignOuts {
     /// The time of each user's last sign-out, by the hash of the user's id.
     pub(crate) by_user: BTreeMap<Fingerprint, Timestamp>,
-    /// The time of the latest sign-out that was forgotten. It counts for all users.
+    /// The time of the latest sign-out that was removed from `by_user`. It counts as the last
+    /// sign-out of every user who is not listed there.
     pub(crate) forgotten: Timestamp,
 }
 
@@ -19,7 +20,8 @@ impl SignOuts {
     /// How long a sign-out is remembered. No session lasts longer.
     pub const KEPT: Millis = Millis::from_days(7);
 
-    /// Ends the sessions of all users that have begun so far.
+    /// Creates the state in which every user has signed out at `now`, which ends all sessions that
+    /// began before.
     pub fn for_everybody(now: Timestamp) -> Self {
         SignOuts { by_user: BTreeMap::new(), forgotten: now }
     }

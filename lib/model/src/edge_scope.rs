@@ -49,7 +49,8 @@ pub struct RowCheck<'a> {
     pub scope: &'a EdgeScope,
     /// The edge's name, without its role.
     pub edge: &'a str,
-    /// Whether all cores are on loopback. Nodes then have their own metrics in the tenant `default`.
+    /// True if all cores listen on loopback addresses. Nodes then write their own metrics to the
+    /// tenant `default`.
     pub is_on_loopback: bool,
 }
 
@@ -154,7 +155,7 @@ impl RowCheck<'_> {
 /// Compares the labels of a row with those of a scope.
 struct FixedLabels<'a> {
     wanted: &'a BTreeMap<String, String>,
-    /// A bit for each of the wanted labels that the row has.
+    /// A bit for each of the scope's labels that was found in the group or series.
     found: u32,
     differs: bool,
 }

@@ -14,8 +14,8 @@ use crate::tenant::Tenant;
 
 /// The most labels that are listed for one kind of series.
 const MAX_LABELS: usize = 32;
-/// The maximum size of the values of one label, in bytes. Only the services may fill the whole
-/// feed.
+/// The maximum size in bytes of the values that a feed lists for one label. The label of the
+/// services is exempt, and may fill the whole feed.
 const MAX_LABEL_BYTES: usize = 4 << 10;
 /// What a tenant takes in the encoding besides its name and its labels, in bytes.
 const TENANT_BYTES: usize = 5;
@@ -28,7 +28,8 @@ pub struct Feed {
     tenants: BTreeMap<Tenant, TenantFeed>,
     /// The series that the edge may send for any tenant, beside those that `tenants` lists.
     others: TenantFeed,
-    /// Whether the cores drop what the edge sends for a tenant that is not listed. It is not encoded.
+    /// True if the edge's scope confines it to the listed tenants, so that the cores drop what it
+    /// sends for any other. This field is not encoded.
     is_confined: bool,
 }
 
@@ -85,8 +86,9 @@ impl Feed {
         self.limit();
     }
 
-    /// Makes the feed wider until it has at most [`MAX_BYTES`](Self::MAX_BYTES). The labels with
-    /// the most values go first, so that one tenant does not cost the others theirs.
+    /// Shrinks the feed to at most [`MAX_BYTES`](Self::MAX_BYTES) by no longer listing some labels,
+    /// which may then have any value. The largest lists are dropped first, so that one tenant does
+    /// not cost the others theirs.
     pub fn limit(&mut self) {
         let tenants = self.tenants.keys().map(|tenant| tenant.as_str().len() + TENANT_BYTES);
         // The rest is for the lag, the number of tenants, and the kinds of series in `others`.
@@ -142,7 +144,8 @@ impl Feed {
         feed
     }
 
-    /// Whether the edge may begin to send series for a tenant at any time.
+    /// Whether the edge could begin to send series for a tenant, even if it has sent none so far.
+    /// Only its scope can rule that out.
     pub fn may_include(&self, tenant: &Tenant) -> bool {
         !self.is_confined || self.tenants.contains_key(tenant)
     }

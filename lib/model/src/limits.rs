@@ -15,7 +15,8 @@ pub const MAX_AHEAD: Millis = Millis::from_mins(10);
 /// An upper bound on a size or a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
-    /// The name in errors, in the file of a tenant, and in the label `reason` of metrics.
+    /// The limit's name in error messages, in a tenant's file, and in the label `reason` of
+    /// metrics.
     pub name: &'static str,
     pub allowed: usize,
     /// The unit of the limit, as it follows a number in an error message.

@@ -22,7 +22,7 @@ pub struct SeriesId(pub u128);
 /// it.
 const SERIES_V1: u8 = 129;
 
-/// The bits of an id that follow the hash of the metric's name.
+/// The number of bits of a series id below the hash of the metric's name.
 const BELOW_METRIC: u32 = 96;
 const LABELS_MASK: u128 = (1 << BELOW_METRIC) - 1;
 

@@ -27,8 +27,8 @@ pub struct SampleExemplar {
 
 const HISTOGRAM: u8 = 1;
 const EXEMPLAR: u8 = 2;
-/// A NaN that stands in the place of a float if the bytes of a composite value follow. If these are
-/// empty, it stands for itself.
+/// The bits of a NaN that is encoded in place of a float to say that the bytes of a histogram or an
+/// exemplar follow. If that byte string is empty, the value is this NaN itself.
 const COMPOSITE_FOLLOWS: u64 = 0x7ff0_0000_0000_0003;
 
 impl SampleValue {
@@ -107,7 +107,8 @@ impl SampleValue {
         }
     }
 
-    /// The bits that are encoded, and the bytes that may follow them.
+    /// Splits the value for encoding: into the bits of a float and no bytes, or into
+    /// `COMPOSITE_FOLLOWS` and the bytes of a histogram or an exemplar.
     #[inline]
     fn parts(&self) -> (u64, &[u8]) {
         match self {

@@ -66,7 +66,7 @@ impl Tenant {
     }
 }
 
-/// The order is that of the names.
+/// Tenants sort by their names.
 impl Ord for Tenant {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {

@@ -5,7 +5,8 @@
 /// Allocations of this size or more are returned to the kernel as soon as they are freed.
 const MMAP_FROM_BYTES: i32 = 256 << 10;
 
-/// The bytes that C and C++ have allocated, without `known_bytes` of them.
+/// The bytes that C and C++ code has allocated, minus the `known_bytes` that the caller accounts
+/// for itself.
 pub fn c_heap_bytes_beyond(known_bytes: usize) -> usize {
     // SAFETY: the call only reads the allocator's state, under its locks.
     let heap = unsafe { libc::mallinfo() };

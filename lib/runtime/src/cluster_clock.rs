@@ -12,11 +12,12 @@ use crate::clock::Clock;
 /// The machine's clock is used as it is while it differs from the agreed time by no more than this.
 const TOLERANCE_NS: u64 = 1_000_000_000;
 
-/// A clock that goes on from the last agreed time by monotonic time. So a jump of the machine's
-/// clock is never seen, not even until the cores next compare their clocks.
+/// A wall clock that shows the time on which the cores have last agreed, plus the monotonic time
+/// since then. So a jump of the machine's clock is never seen, not even until the cores next
+/// compare their clocks.
 pub struct ClusterClock {
     own: Arc<dyn Clock>,
-    /// The last agreed time, and when that was.
+    /// The time on which the cores have last agreed, and the monotonic instant at which it was set.
     agreed: Mutex<Option<(NanoTimestamp, Instant)>>,
 }
 

@@ -184,7 +184,8 @@ impl MetricSpec {
         specs.iter().flat_map(|spec| spec.series(labels, &mut values)).collect()
     }
 
-    /// Takes one of `values` for each series of this metric.
+    /// Builds the series of this metric from the next items of `values`: one series, or one for
+    /// each value of its breakdown label.
     fn series(
         &self,
         labels: &[&str],

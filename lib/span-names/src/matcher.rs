@@ -24,7 +24,7 @@ struct Node {
     literals: Vec<(Box<str>, Node)>,
     any_id: Option<Box<Node>>,
     any_value: Option<Box<Node>>,
-    /// The template that ends here.
+    /// The text of the template whose last token leads to this node of the trie.
     template: Option<Box<str>>,
 }
 

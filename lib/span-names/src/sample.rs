@@ -41,13 +41,15 @@ impl ServiceNameSample {
 }
 
 impl NameSample {
-    /// Adds spans with the probability that the earlier ones had, so that the sample is uniform.
+    /// Offers spans of a name to the sample. Each is kept with the same probability as all earlier
+    /// ones, so that the sample is uniform. The sample then shrinks to `max_bytes`.
     pub fn offer(&mut self, name: &str, spans: u32, max_bytes: usize, rng: &mut impl Rng) {
         self.add(name, halved(spans, self.halvings, rng));
         self.shrink_to(max_bytes, rng);
     }
 
-    /// Adds spans without sampling them. Earlier ones then fade out when the sample shrinks.
+    /// Adds all `spans` of a name, whatever the current sampling probability is. Earlier spans
+    /// therefore fade out as the sample shrinks.
     pub fn add(&mut self, name: &str, spans: u32) {
         if spans == 0 {
             return;

@@ -77,7 +77,8 @@ impl ServiceTemplates {
         self.in_state(TemplateState::Learned).next().is_some()
     }
 
-    /// The templates that were added before a time, and that neither are in use nor an operator's.
+    /// Returns the texts of the templates that were added before the time `before`, are not in use,
+    /// and were not pinned or rejected by an operator.
     pub fn unused(&self, before: Timestamp, is_in_use: impl Fn(&str) -> bool) -> Vec<String> {
         let is_unused = |(text, template): &(&String, &Template)| {
             !template.is_by_operator() && template.added < before && !is_in_use(text)
@@ -91,7 +92,8 @@ impl ServiceTemplates {
 }
 
 impl Template {
-    /// The size with which a template counts towards the limits.
+    /// The size in bytes with which a template of this text counts towards the size limits of
+    /// templates.
     pub fn bytes(text: &str) -> usize {
         text.len() + tokens(text).len() * TOKEN_BYTES + size_of::<Template>()
     }

@@ -35,9 +35,9 @@ pub(crate) enum TokenKind {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Syntax {
     Plain,
-    /// From a slash to the next space.
+    /// Inside a URL's path: from a slash to the next space.
     Path,
-    /// From a question mark in a path to the next space.
+    /// Inside a query string: from a question mark in a path to the next space.
     QueryString,
 }
 
@@ -85,7 +85,8 @@ impl Syntax {
             }
     }
 
-    /// Returns the number of separators at the start of a text, and becomes the syntax after them.
+    /// Returns the number of separator bytes at the start of `text`, and changes `self` to the
+    /// syntax that applies after them.
     fn pass_separators(&mut self, text: &str) -> usize {
         for (at, byte) in text.bytes().enumerate() {
             match byte {

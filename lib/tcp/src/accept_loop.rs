@@ -39,7 +39,7 @@ const UNPROTECTED_EVICTION_INTERVAL: Duration = Duration::from_millis(10);
 /// may abort a request.
 const ABORTING_EVICTION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The protocol of a port.
+/// The server for the connections of a port, which implements the port's protocol.
 pub trait ConnectionService: Send + Sync + 'static {
     /// What each connection needs besides its slot, such as memory for its buffers.
     type Grant: Send;

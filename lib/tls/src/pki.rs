@@ -195,8 +195,8 @@ impl CertificateAuthority {
     }
 
     /// Issues the certificate that a node shows to clients. It is valid for `hosts`, and that of a
-    /// core also for loopback. An edge with such a certificate could pass for a core at the end of
-    /// an SSH tunnel or a `kubectl port-forward`.
+    /// core also for loopback. An edge's is not, or the edge could pass for a core at the end of an
+    /// SSH tunnel or a `kubectl port-forward`.
     pub fn server_certificate(
         &self,
         name: &PeerName,

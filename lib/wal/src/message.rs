@@ -25,7 +25,8 @@ const EXEMPLARS: u8 = 6;
 const CLOSE: u8 = 10;
 const GAP: u8 = 13;
 
-/// The time of receipt that stands for "none" in a message: the latest possible time.
+/// The time of receipt that is stored for a message that no core has received yet. It is the latest
+/// possible time.
 const NO_TIME: Timestamp = Timestamp::MAX;
 
 /// Encodes a message that no core has received yet.

@@ -28,13 +28,13 @@ pub const UNPACKED_MESSAGE_BYTES: usize = 512;
 const RECORD: u8 = 0;
 const WATERMARK: u8 = 1;
 const BATCH: u8 = 2;
-/// The kind of a batch whose digest does not match its payload, and so has to be sent. The shard
-/// will reject it.
+/// The kind of a batch that is packed together with its digest, because the digest does not match
+/// the payload and so cannot be computed from it. The shard will reject the batch.
 const BATCH_WITH_DIGEST: u8 = 3;
 const HAS_PRODUCER: u8 = 0x80;
 
-/// The values of the previous watermark or batch in a bundle. The next head is encoded as its
-/// difference from them.
+/// The values of the previous watermark or batch in a bundle. The header of the next message is
+/// encoded as its difference from them.
 #[derive(Default)]
 struct Previous {
     producer: Option<ProducerId>,

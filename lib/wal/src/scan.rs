@@ -8,7 +8,8 @@ use super::record::{self, HEAD_BYTES, Head, Record};
 use super::segment::{HEADER_BYTES, Hole, SparseIndex};
 use tributary_disk::{File, Result};
 
-/// The contents of a segment. Whether a hole is damage or the torn tail is decided later.
+/// The result of scanning a segment file during recovery. Whether a hole between its valid records
+/// is damage or the torn tail is decided later.
 pub(super) struct Scan {
     /// The index after the last valid record.
     pub(super) next: Index,

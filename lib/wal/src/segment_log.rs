@@ -182,7 +182,8 @@ impl SegmentLog {
         }
     }
 
-    /// Whether the last segment can be trimmed, and is large enough to begin a new one for that.
+    /// Whether the last segment should be closed so that it can be removed: all its records are
+    /// below `before`, and it is more than half full.
     fn may_close(&self, before: Index) -> bool {
         let half = self.options.segment_bytes / 2;
         self.segments

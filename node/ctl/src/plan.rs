@@ -85,7 +85,8 @@ fn lines(stats: &Value) -> Vec<String> {
     lines
 }
 
-/// The time and the counts of a read or of a whole report.
+/// Formats the statistics of one read, or of a whole query, as a line: its duration, the values
+/// that it has decoded, and the bytes that it has read.
 fn summary(read: &Value) -> String {
     let count = |field: &str| read["counts"][field].as_u64().unwrap_or(0);
     let mut parts = vec![format!("{:.1} ms", 1000.0 * read["seconds"].as_f64().unwrap_or(0.0))];

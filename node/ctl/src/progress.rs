@@ -22,7 +22,8 @@ const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// How long the core may be out of reach, as it is while it starts.
 pub(crate) const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The work that a cluster has left.
+/// The shards and bytes that a cluster still has to copy to finish a change, such as the drain of a
+/// core.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Backlog {
     pub(crate) shards: usize,

@@ -11,7 +11,7 @@ pub(crate) fn age(at_ms: Option<i64>) -> String {
     })
 }
 
-/// Says when a time in a core's response is reached.
+/// Formats an expiry time relative to now, as "in …", "expired …" or "never".
 pub(crate) fn expiry(at_ms: Option<i64>) -> String {
     match at_ms.map(Timestamp::from_ms).map(|at| at - SystemClock.now()) {
         None => "never".into(),

@@ -92,7 +92,8 @@ impl Installation {
         })
     }
 
-    /// The text of the declarations, or `None` without their ConfigMap.
+    /// The YAML that declares tenants, API keys and rules in the ConfigMap `NAME-declarations`, or
+    /// `None` without that ConfigMap.
     pub async fn declarations(&self) -> Result<Option<String>, ApiError> {
         self.read(&format!("{}-declarations", self.name), "declarations.yaml").await
     }

@@ -36,7 +36,7 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(640);
 pub(crate) struct Archive {
     /// The folder of the release, whose `bin` has the running program.
     folder: PathBuf,
-    /// The hashes of the script and the archive.
+    /// The hashes of `install.sh` and of the release archive, computed at their first use.
     hashes: OnceCell<[Fingerprint; 2]>,
 }
 

@@ -13,8 +13,9 @@ use crate::process::ports::with_port;
 // The configuration reserves this memory, and does not depend on the link.
 const _: () = assert!(tributary_config::MIN_LINK_BYTES == RequestMemory::MIN_BYTES);
 
-/// Opens the port, and sets the addresses in `options` at which other nodes reach this core.
-/// The admin port has to pass the TCP connections of edges to the acceptor.
+/// Opens the core's UDP port for other nodes, and sets the addresses in `options` at which they
+/// reach this core. The admin port has to pass the TCP connections of edges to the returned
+/// acceptor.
 pub(super) fn listen(
     process: &Process,
     identity: &NodeIdentity,

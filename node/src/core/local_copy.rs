@@ -66,7 +66,7 @@ struct Host {
     disk_space: watch::Receiver<DiskSpace>,
 }
 
-/// Starts the copy. While it does not run, its router serves the `fallback`.
+/// Starts the local copy of an edge. While the copy is not running, its router serves `fallback`.
 pub(crate) fn start(
     process: &mut Process,
     name: &str,
@@ -133,7 +133,8 @@ fn rule_options(process: &Process, name: &str) -> Result<tributary_rules::Option
     })
 }
 
-/// Returns a router that hands each request to the API of the core that runs at the time.
+/// Returns a router that hands each request to the query API of the local copy's current embedded
+/// core, or to `fallback` while none runs.
 fn serve(
     process: &mut Process,
     name: &str,

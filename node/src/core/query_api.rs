@@ -14,7 +14,7 @@ use tributary_runtime::Clock;
 use crate::process::Process;
 use crate::rules::alerts_url;
 
-/// All that the API needs besides its core.
+/// The parts from which the query API is built, apart from the core that it reads.
 pub(super) struct QueryApi {
     pub(super) options: api::Options,
     engine: Engine,

@@ -89,7 +89,9 @@ impl CoreProcess {
         Ok(())
     }
 
-    /// Starts what a core does for its installation in Kubernetes, if it has one.
+    /// Starts the tasks that publish the CA and apply the declarations in Kubernetes, and returns
+    /// the service that lets pods join. Returns `None` if the core is not part of a Kubernetes
+    /// installation.
     fn follow_kubernetes(&mut self) -> Result<Option<PodJoins>> {
         let process = &mut self.process;
         let config = process.config().kubernetes.clone();

@@ -10,7 +10,8 @@ use tributary_time::{NanoTimestamp, Timestamp};
 
 pub(super) struct Shop {
     random: StdRng,
-    /// The time from which `payment` runs its new version.
+    /// When the demo's incident begins: the time from which the service `payment` runs its faulty
+    /// new version.
     pub(super) incident: Timestamp,
 }
 
@@ -21,7 +22,7 @@ struct Operation {
     median_ms: f64,
     /// Fraction of calls that fail.
     error_ratio: f64,
-    /// Indexes of the operations that it calls.
+    /// The operations that this one calls, as indexes into `OPERATIONS`.
     calls: &'static [usize],
 }
 
@@ -101,7 +102,7 @@ impl Shop {
         Shop { random: StdRng::seed_from_u64(seed), incident: Timestamp::MAX }
     }
 
-    /// The spans of a visit that ends at `end`.
+    /// Generates the trace of one visit to the demo shop, which ends at `end`.
     pub(super) fn visit(&mut self, end: Timestamp) -> Vec<ResourceSpans> {
         let total: u32 = ENTRIES.iter().map(|(_, weight)| weight).sum();
         let mut drawn = self.random.gen_range(0..total);

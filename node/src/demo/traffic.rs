@@ -29,17 +29,18 @@ pub struct Traffic {
     /// The path of the file in which `progress` is saved.
     path: String,
     progress: Progress,
-    /// Times whose visits were missed. The latest are sent first, so that the web UI never shows a
-    /// drop.
+    /// The past period whose visits to the demo shop still have to be sent. The latest are sent
+    /// first, so that the web UI never shows a drop in traffic.
     missed: Range<Timestamp>,
-    /// Whether this is the region that gets the new version.
+    /// Whether this is the region of the demo's incident, in which `payment` gets its faulty
+    /// version.
     has_incident: bool,
 }
 
 /// The progress of the demo traffic, which is saved so that a restart can continue it.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 struct Progress {
-    /// The time of the next visit.
+    /// The time up to which the demo's visits have been sent, which is that of the next visit.
     #[serde(rename = "sent_ms")]
     sent_to: Timestamp,
     #[serde(rename = "incident_ms")]

@@ -41,7 +41,8 @@ struct Shared {
     awaited: Mutex<BTreeMap<&'static str, String>>,
     components: Mutex<Vec<WatchedComponent>>,
     cluster: OnceLock<ClusterCheck>,
-    /// The metrics of an edge that sends over the link.
+    /// The metrics of the edge, which show whether the cores have acknowledged one of its batches.
+    /// It is not set on a core.
     delivery: OnceLock<Arc<EdgeMetrics>>,
 }
 

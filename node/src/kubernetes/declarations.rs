@@ -26,9 +26,10 @@ use super::api::Installation;
 use crate::health::ComponentHealth;
 
 const READ_EVERY: Duration = Duration::from_secs(5);
-/// The prefix of the names of declared API keys.
+/// The prefix of the names of the API keys that the ConfigMap declares. It marks the keys to delete
+/// when they are no longer declared.
 const KEY_PREFIX: &str = "kubernetes.";
-/// The prefix of the names of declared rule files.
+/// The prefix of the names of the rule files that the ConfigMap declares.
 const FILE_PREFIX: &str = "kubernetes/";
 
 #[derive(Default, PartialEq, Deserialize)]
@@ -51,7 +52,8 @@ struct DeclaredKey {
     scopes: Vec<String>,
     operator: bool,
     read_only: bool,
-    /// The hash of the Secret's value, or why there is none.
+    /// The hash of the API key in the Kubernetes Secret, or why it could not be read. It is `None`
+    /// until the Secret is read.
     #[serde(skip)]
     found: Option<Result<Fingerprint, String>>,
 }

@@ -30,7 +30,7 @@ use crate::health::NotReady;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const LOG_EVERY: Duration = Duration::from_secs(30);
-/// The interval at which a core checks whether the ConfigMap has been deleted.
+/// The interval at which a core checks whether the ConfigMap with the CA has been deleted.
 const PUBLISH_EVERY: Duration = Duration::from_secs(10);
 /// The maximum number of token reviews that a core has open at the Kubernetes API. Anyone can cause
 /// them.
@@ -42,8 +42,9 @@ pub(crate) enum FirstStart {
     Join(JoinToken),
 }
 
-/// Waits until a pod with an empty data folder knows what to do. `secret` is the token of its
-/// service account.
+/// Decides whether a pod with an empty data folder joins a cluster or bootstraps one. It joins once
+/// the CA is published, and waits for that unless `may_bootstrap` is set. `secret` is the token of
+/// its service account.
 pub(crate) async fn first_start(
     installation: &Installation,
     secret: String,

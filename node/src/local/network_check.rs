@@ -22,7 +22,7 @@ use tributary_tls::pki::{CORE_DNS_NAME, TrustedCas};
 use crate::edge::CoreList;
 use crate::process::Options;
 
-/// The timeout for a step of up to two round trips.
+/// The timeout for one step of the network check, which takes up to two round trips.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The sizes of the UDP probes in bytes, without the 28 of the headers. QUIC needs the first one.
 const PROBE_BYTES: [usize; 4] = [1200, 1252, 1372, 1472];

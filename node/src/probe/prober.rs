@@ -19,10 +19,11 @@ use super::options::Options;
 use super::target::{Target, TargetHealth, TargetState};
 use crate::self_metrics::Registry;
 
-/// The number of gauges with the label `tenant` above which they are not stored in every round.
+/// If the node's own metrics have more gauges with the label `tenant` than this, the prober does
+/// not store those gauges in every round.
 const MANY_TENANT_GAUGES: usize = 1000;
-/// The number of rounds that omit the gauges of tenants, if there are many, after a round that has
-/// stored them.
+/// With more than `MANY_TENANT_GAUGES`, the prober omits the gauges of tenants for this many rounds
+/// after each round that has stored them.
 const BRIEF_ROUNDS: u8 = 2;
 
 pub struct Prober {
@@ -42,7 +43,7 @@ pub struct Prober {
     brief_rounds: u8,
 }
 
-/// Gives access to the results of the last round.
+/// Gives access to the results of the prober's last round.
 #[derive(Clone)]
 pub struct Handle {
     states: watch::Receiver<Arc<[TargetState]>>,

@@ -37,8 +37,8 @@ pub(super) struct DiskMeter {
 }
 
 impl DiskMeter {
-    /// Creates the meter of a core, and measures at once. On a full disk, this frees the reserve
-    /// for the writes of the start.
+    /// Creates the disk meter of a core, and measures at once. On a full disk, this frees the
+    /// core's reserve file, so that the core has the space to start.
     pub(super) fn for_core(folder: PathBuf) -> Self {
         let meter = DiskMeter { folder, is_core: true, is_full: Arc::default() };
         meter.update();
@@ -49,7 +49,8 @@ impl DiskMeter {
         DiskMeter { folder, is_core: false, is_full: Arc::default() }
     }
 
-    /// Measures now, and then regularly in a task of `stage`.
+    /// Measures the disk space now, and then regularly in a task of `stage`. The receiver has the
+    /// latest measurement.
     pub(super) fn watch(&self, stage: &mut TaskGroup) -> watch::Receiver<DiskSpace> {
         let (sender, receiver) = watch::channel(self.update().unwrap_or_default());
         let meter = self.clone();
@@ -65,7 +66,8 @@ impl DiskMeter {
         receiver
     }
 
-    /// Measures the disk, and on a core gives the reserve the size that it should have.
+    /// Measures the disk space. On a core, it also resizes the reserve file, which is freed when
+    /// the disk is exhausted.
     fn update(&self) -> Option<DiskSpace> {
         let mut space = self.measure()?;
         if !self.is_core {

@@ -105,8 +105,9 @@ impl Endpoints {
         if self.is_local() { Tenant::default() } else { Tenant::system() }
     }
 
-    /// A target on a port of this process. Beyond one machine, the node's name and role tell its
-    /// series from those of other nodes.
+    /// Creates the prober's target for a port of this process. Unless the whole cluster is on
+    /// loopback, the target gets credentials, and labels with the node's name and role, which tell
+    /// its series from those of other nodes.
     pub(crate) fn own_target(
         &self,
         port: ListenAddress,

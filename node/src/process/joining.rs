@@ -34,7 +34,7 @@ pub struct Joining {
     pub name: Option<String>,
     /// The zone of a core that bootstraps a cluster.
     pub zone: Option<String>,
-    /// The region of an edge whose token is for any region.
+    /// The region that an edge names itself, if its join token allows any region.
     pub region: Option<String>,
     /// The backup from which a core that bootstraps a cluster restores it.
     pub restore: Option<RestoreSource>,

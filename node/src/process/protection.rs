@@ -28,7 +28,8 @@ impl Protection {
             || !listen.tls.cert_file.is_empty()
     }
 
-    /// The protection of the ports for clients.
+    /// Decides whether the ports for clients require TLS and API keys. `is_exposed` says whether
+    /// other machines can reach them.
     pub(crate) fn for_clients(
         listen: &Listen,
         is_exposed: bool,

@@ -110,7 +110,7 @@ impl Process {
         self.clock.clone()
     }
 
-    /// The clock of this process, for the core that sets it.
+    /// The clock of this process, in the form that lets a core set it to the cluster time.
     pub(crate) fn cluster_clock(&self) -> Arc<ClusterClock> {
         self.clock.clone()
     }

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_edge::GroupTotals;
 use tributary_model::{Layout, LayoutId, Naming};
 
-/// The bounds for groups with the same layouts. They are reused from group to group, since
-/// formatting them takes longer than adding the counts.
+/// The `le` bounds of a group's histogram in a scrape response. They are reused for consecutive
+/// groups with the same bucket layouts, since formatting them takes longer than adding the counts.
 #[derive(Debug, Default)]
 pub(super) struct CumulativeBuckets {
     layouts: Vec<LayoutId>,
@@ -20,7 +20,8 @@ pub(super) struct CumulativeBuckets {
 }
 
 impl CumulativeBuckets {
-    /// Sets the bounds for the layouts of a group, unless they are already set.
+    /// Computes the `le` bounds for a group from its bucket layouts, unless the previous group had
+    /// the same layouts.
     pub(super) fn prepare(
         &mut self,
         row: &GroupTotals,

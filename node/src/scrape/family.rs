@@ -50,7 +50,8 @@ impl Lines {
         let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
-    /// Writes the samples of a group in a family. `layouts` must include those of the group.
+    /// Appends the lines that one group has in a metric family to `text`. `layouts` must include
+    /// the bucket layouts of the group.
     pub(super) fn row(
         &mut self,
         family: Family,
@@ -106,7 +107,8 @@ fn write_labels(text: &mut String, labels: &Labels) {
     }
 }
 
-/// The number of spans of a total weight. Sampled spans may count as more than one.
+/// Converts a weight, the fixed-point unit in which spans are counted, to a number of spans.
+/// Sampled spans may count as more than one.
 fn spans(weight: u128) -> Float {
     Float(weight as f64 / SPAN_WEIGHT as f64)
 }

@@ -16,7 +16,7 @@ impl Format {
         }
     }
 
-    /// The text after the last line.
+    /// The text that ends a scrape response in this format: `# EOF` for OpenMetrics.
     pub(super) fn end(self) -> &'static str {
         match self {
             Format::Text => "",

@@ -20,7 +20,7 @@ pub(super) struct MetricsPage {
     walk: GroupWalk,
     /// The metric families that were not started yet.
     families: vec::IntoIter<Family>,
-    /// The current family.
+    /// The metric family that is being written.
     family: Option<Family>,
     rows: vec::IntoIter<GroupTotals>,
     layouts: BTreeMap<LayoutId, Layout>,

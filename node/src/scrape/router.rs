@@ -36,7 +36,8 @@ impl Default for Options {
     }
 }
 
-/// The shared state of the route. Clones refer to the same state.
+/// The state of the route `/metrics` from which Prometheus scrapes span metrics. Clones refer to
+/// the same state.
 #[derive(Clone)]
 pub struct Scrape {
     options: Arc<Options>,

@@ -15,7 +15,7 @@ pub(super) struct Stopping;
 pub(super) struct GroupWalk {
     tenant: Tenant,
     edges: Edges,
-    /// The index of the current edge, and the position in it.
+    /// The index of the edge that is being read. `cursor` is the position among its groups.
     edge: usize,
     cursor: Option<TotalsCursor>,
 }
@@ -30,7 +30,8 @@ impl GroupWalk {
         self.cursor = None;
     }
 
-    /// The next groups, which may be none. `None` after the last edge.
+    /// Returns the totals of the next page of groups, which may be empty, or `None` once all edges
+    /// have been read.
     pub(super) async fn next(&mut self) -> Result<Option<TotalsPage>, Stopping> {
         let Some(edge) = self.edges.get(self.edge) else { return Ok(None) };
         let page = edge.totals.page(&self.tenant, self.cursor).await;
@@ -67,7 +68,7 @@ impl GroupWalk {
         Ok(())
     }
 
-    /// The totals that a sibling has for the groups of a page.
+    /// The totals that another edge of this process has for the groups in `page`.
     async fn same_groups(
         &self,
         sibling: &TotalsHandle,

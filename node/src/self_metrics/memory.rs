@@ -61,7 +61,7 @@ struct Readings {
     rust_heap: usize,
     block_cache: usize,
     write_buffers: usize,
-    /// The rest of the C library's heap.
+    /// The C library's heap without RocksDB's block cache and memtables.
     native: usize,
 }
 

@@ -15,8 +15,9 @@ use crate::{CoreStatus, FaultyLink, LossStatus, ShardStatus, StatusResponse};
 pub enum HealthLevel {
     #[default]
     Healthy,
-    /// All data is there and all writes succeed, but replicas are missing, lagging or moving, a core
-    /// or a link is avoided, or rules are not evaluated for the present.
+    /// All writes succeed, but replicas are missing, lagging or moving, the cluster is avoiding a
+    /// core or a network link, rules are temporarily not evaluated, or data was lost from edges
+    /// that serve only some tenants.
     Degraded,
     /// Some writes fail, data is missing, or replicas have diverged.
     Unhealthy,
@@ -26,7 +27,8 @@ pub enum HealthLevel {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ClusterHealth {
     pub level: HealthLevel,
-    /// Whether all writes succeed. A cluster is then unhealthy only because of its data.
+    /// Whether all writes succeed. If they do and the cluster is still unhealthy, the reason is
+    /// missing data or diverged replicas.
     pub accepts_writes: bool,
     /// The reasons for a level other than `healthy`, as whole sentences.
     pub problems: Vec<String>,

@@ -44,7 +44,8 @@ pub struct LossSummary<'a> {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BackupSummary<'a> {
     url: &'a str,
-    /// The backup has all that the shards had stored at this time.
+    /// The time up to which the backup is complete: it contains everything that the shards had
+    /// stored by then. It is null until every shard is in the backup.
     complete_ms: Option<i64>,
     pending_shards: u32,
     verified_ms: Option<i64>,
@@ -72,9 +73,11 @@ pub struct CoreSummary<'a> {
     disk_latency_ms: Option<f64>,
     /// Why the core is much slower than the others: `cpu`, `disk` or `network`.
     slow_cause: Option<&'a str>,
-    /// The cores to which the link is broken or loses packets, each with the core that relays.
+    /// The other cores to which this core's network link is broken or loses many packets. Each is
+    /// mapped to the core that relays the traffic, or to null if none does.
     faulty_links: BTreeMap<&'a str, Option<&'a str>>,
-    /// Whether the core's data folder has gone back in time, and is not yet copied again.
+    /// Whether the core's data folder has reverted to an earlier state, and its data has not yet
+    /// been copied from the other cores again.
     reverted: bool,
 }
 
@@ -99,7 +102,8 @@ pub struct ShardSummary<'a> {
     /// Why the shard accepts no writes.
     write_problem: Option<&'a str>,
     moving: bool,
-    /// Whether replicas differ that have applied the same entries.
+    /// Whether replicas of the shard hold different data although they have applied the same log
+    /// entries.
     diverged: bool,
     bytes: u64,
     bytes_to_copy: u64,
@@ -123,7 +127,8 @@ pub struct EdgeSummary<'a> {
     region: &'a str,
     id: &'a str,
     connected: bool,
-    /// When the edge has ended after sending all its data.
+    /// When the edge shut down after sending all its data. It is null if the edge is running, or
+    /// stopped in another way.
     signed_off_ms: Option<i64>,
     core: &'a str,
     complete_to_ms: Option<i64>,
@@ -136,19 +141,22 @@ pub struct EdgeSummary<'a> {
     waiting_bytes: u64,
     /// How far the edge's clock is ahead of the cluster time.
     clock_offset_ms: Option<i64>,
-    /// It is null for an edge of release 0.1.0, and for the edge of a core.
+    /// The edge's connection to its core. It is null for an edge of release 0.1.0, and for the edge
+    /// that is built into a core.
     link: Option<EdgeLinkSummary>,
-    /// It is null for an edge that has joined before format level 2, and has not got one since.
+    /// The limits on what the edge may send: its tenants, required labels and maximum rate. It is
+    /// null for an edge that joined before format level 2 and has not been given a scope since.
     scope: Option<ScopeSummary<'a>>,
 }
 
 #[derive(Serialize, TS)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ScopeSummary<'a> {
-    /// It is null for all tenants.
+    /// The tenants for which the edge may send data. Null means all tenants.
     tenants: Option<&'a [String]>,
     labels: &'a BTreeMap<String, String>,
-    /// In bytes per second.
+    /// The maximum rate at which a core accepts data from the edge, in bytes per second after
+    /// decompression.
     max_rate: u64,
 }
 
@@ -158,12 +166,13 @@ pub struct EdgeLinkSummary {
     /// `quic` or `tcp`.
     transport: &'static str,
     round_trip_ms: f64,
-    /// The bytes since the edge has started.
+    /// The bytes sent over the link since the edge started.
     sent_bytes: u64,
     received_bytes: u64,
     /// Whether the oldest batch in the edge's outbox has waited for over a minute.
     has_backlog: bool,
-    /// How long that backlog will last at its present rate. It is null unless it shrinks.
+    /// The estimated seconds until the edge has sent its backlog, at the present rate. It is null
+    /// unless the backlog is shrinking.
     catch_up_s: Option<u64>,
 }
 
@@ -272,7 +281,7 @@ pub fn shards_to_json<'a>(status: &'a StatusResponse) -> Vec<ShardSummary<'a>> {
     status.shards.iter().map(shard).collect()
 }
 
-/// An edge for programs: the same fields in `tributary ctl -o json` and for the web UI.
+/// Converts an edge's status to the JSON form that `tributary ctl -o json` and the web UI share.
 pub fn edge_to_json(edge: &EdgeStatus) -> EdgeSummary<'_> {
     EdgeSummary {
         name: &edge.name,

@@ -19,7 +19,8 @@ impl StatusResponse {
 }
 
 impl DiskStatus {
-    /// The forecast in words, to follow "the disk".
+    /// Says when the disk will be full, in words that continue "the disk", such as "will be full in
+    /// 3 days".
     pub fn forecast(self) -> String {
         match self.full_in_days {
             None if self.has_forecast => "will not fill at the current rate and retention".into(),
@@ -32,7 +33,8 @@ impl DiskStatus {
 }
 
 impl CorePhase {
-    /// The phase in words, for a core that is leaving.
+    /// Describes how far a leaving core has got, such as "draining". It is `None` for a core that
+    /// is not leaving.
     pub fn leaving(self) -> Option<&'static str> {
         match self {
             CorePhase::Member => None,
@@ -44,7 +46,7 @@ impl CorePhase {
 }
 
 impl std::fmt::Debug for NodeCredentials {
-    /// Leaves the CA's private key out.
+    /// Prints only the node's name, so that the CA's private key is never logged.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("NodeCredentials").field("name", &self.name).finish_non_exhaustive()
     }

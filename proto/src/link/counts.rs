@@ -32,7 +32,8 @@ impl TenantCounts {
         self.total.as_ref().map_or(0, |total| total.limited)
     }
 
-    /// Adds the numbers of one label set, and its labels with the hashes of their values.
+    /// Adds one label set to the count that `row` names: its numbers, and its `labels`, each given
+    /// by its name and the hash of its value.
     pub fn add_one(
         &mut self,
         row: CountRow<'_>,
@@ -68,7 +69,8 @@ impl TenantCounts {
         }
     }
 
-    /// Finds or adds a count. Also returns the number of labels in all counts.
+    /// Finds or adds the count that `row` names, and also returns the number of labels in all of
+    /// the tenant's counts. It is `None` if a new count would exceed a limit.
     fn row(&mut self, row: CountRow<'_>) -> Option<(&mut LabelSetCount, &mut u32)> {
         let (rows, name) = match row {
             CountRow::Total => return Some((self.total.get_or_insert_default(), &mut self.labels)),

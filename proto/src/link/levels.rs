@@ -23,21 +23,29 @@ pub enum UnfitBuild {
 impl Levels {
     /// The levels of this build. The oldest one stays at 1, so that every backup can be restored.
     pub const SUPPORTED: Levels = Levels { oldest: 1, newest: 2 };
-    /// From this level on, an edge packs its bundles, and compresses them across requests.
+    /// From this format level on, an edge sends its bundles of messages in the packed encoding, and
+    /// compresses them across requests.
     pub const COMPRESSED_LINK: u32 = 2;
-    /// From this level on, an edge reports its feed, and the cluster metadata has it.
+    /// From this format level on, an edge reports its feed (the tenants and label values that it
+    /// has sent lately), and the cluster metadata stores it.
     pub const FEEDS: u32 = 2;
-    /// From this level on, the cores log deletes, and give them and rules to local copies.
+    /// From this format level on, the cores log deletes of series, and pass these and the rules to
+    /// the edges that keep a local copy of their data.
     pub const LOCAL_COPIES: u32 = 2;
-    /// From this level on, edges have scopes, and the deletion of a tenant erases its counters.
+    /// From this format level on, edges have scopes that limit what they may send, and the deletion
+    /// of a tenant erases its counters.
     pub const SCOPES: u32 = 2;
-    /// From this level on, all cores give a counter a value between two rollups.
+    /// From this format level on, a counter that is read from rollups keeps its value until the
+    /// next rollup, on all cores.
     pub const FILLED_ROLLUPS: u32 = 2;
-    /// From this level on, all cores help to add up groups that have the same labels.
+    /// From this format level on, all cores support the reads by which a query adds up groups with
+    /// equal labels into one series (decision 0118).
     pub const EQUAL_LABELS: u32 = 2;
-    /// From this level on, all cores add up several ranges in one read.
+    /// From this format level on, all cores can compute the sums for several ranges of a query in
+    /// one read.
     pub const SHARED_RANGES: u32 = 2;
-    /// From this level on, compaction writes operation sums.
+    /// From this format level on, compaction writes operation sums: each day's label sets added up
+    /// without the version (decision 0117).
     pub const OPERATION_SUMS: u32 = 2;
     /// From this level on, tenants have views of their span metrics, and more span processing.
     pub const METRIC_VIEWS: u32 = 2;

@@ -104,7 +104,8 @@ requests! {
     TransferLeadership(TransferLeadership) -> Empty = |_, answer| Some(answer);
 }
 
-/// A core that relays a request leaves the check of the response to the sender.
+/// A request of any kind, whose response is not checked. A core that relays a request leaves that
+/// check to the sender.
 impl Request for RequestKind {
     type Response = ResponseKind;
 

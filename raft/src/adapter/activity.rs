@@ -26,7 +26,8 @@ pub(crate) struct Activity {
     pub(crate) applying: LastSeen,
     /// When the shard last refused a message because earlier batches are missing.
     pub(crate) last_refusal: LastSeen,
-    /// When the current series of such refusals began.
+    /// When the shard began its current series of refusals of messages whose earlier batches are
+    /// missing.
     first_refusal: LastSeen,
 }
 

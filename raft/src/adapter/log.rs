@@ -117,7 +117,8 @@ impl RaftLog {
         self.index.lock()
     }
 
-    /// Writes until it succeeds, unless trying again does not help: openraft ends after any error.
+    /// Runs a write to the log, and retries it for as long as its error is retryable, since
+    /// openraft stops after any error that it gets.
     async fn persist<W>(&self, write: impl Fn() -> W) -> io::Result<()>
     where
         W: Future<Output = Result<(), StreamError>>,
@@ -143,8 +144,9 @@ impl RaftLog {
         written.map_err(io::Error::other)
     }
 
-    /// Purges what the shard's last checkpoint contains, and asks for the next one. openraft cannot
-    /// purge meanwhile: it waits for the write.
+    /// Frees space in a full log: purges the entries that the shard's last checkpoint contains, and
+    /// requests a new checkpoint. openraft cannot purge meanwhile, since it is waiting for the
+    /// write.
     async fn free_log_space(&self) {
         let LocalReplica::Shard(replica) = &self.replica else { return };
         replica.log_is_full().await;

@@ -17,8 +17,8 @@ use crate::adapter::types::{
 
 /// The size of one read of the log, in bytes.
 pub(crate) const READ_BYTES: usize = 1 << 20;
-/// The most entries that are kept in front of a checkpoint. That limits their memory to about 2 MiB
-/// for each shard.
+/// The most entries that a log keeps although a checkpoint contains them. That limits the memory of
+/// their index to about 2 MiB for each shard.
 const MAX_KEPT_ENTRIES: usize = 60_000;
 
 /// A request to keep entries although a checkpoint contains them: those from the index `from` on,
@@ -29,7 +29,7 @@ pub(crate) struct KeptEntries {
     pub(crate) bytes: u64,
 }
 
-/// All entries that were not purged, without their contents.
+/// An in-memory index of a Raft log: all entries that were not purged, without their contents.
 #[derive(Debug, Default)]
 pub(crate) struct LogIndex {
     /// The last entry that was purged.
@@ -174,7 +174,8 @@ impl LogIndex {
     }
 }
 
-/// Extracts the index information from a record of the log.
+/// Decodes what the in-memory index keeps of a log record: its header and its size. If the header
+/// equals that of `previous`, the two share it.
 fn logged(record: &Bytes, previous: Option<&Logged>) -> Result<Logged, StreamError> {
     let header = decode_header(record)
         .ok_or(StreamError::Unfit { what: "an entry of the log cannot be read" })?;

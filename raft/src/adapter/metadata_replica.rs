@@ -23,7 +23,8 @@ pub(crate) const METADATA_FILE: &str = "META";
 pub(crate) const RULE_STATES_FILE: &str = "RULES";
 /// The number of latest entries whose outcomes are kept, so that their proposers can look them up.
 const OUTCOMES_KEPT: usize = 1000;
-/// The most entries between two checkpoints.
+/// The most entries that a replica of the cluster metadata or of the states of rules applies
+/// between two checkpoints.
 const CHECKPOINT_ENTRIES: u64 = 1000;
 const UNKNOWN_COMMAND: &str = "this build cannot read a command";
 

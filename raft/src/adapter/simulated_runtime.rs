@@ -12,7 +12,8 @@ use tokio::time::{Sleep, sleep, sleep_until};
 pub(crate) struct SimulatedRuntime;
 
 pin_project_lite::pin_project! {
-    /// A future with a deadline. The one that madsim has cannot be named.
+    /// A future with a deadline. It exists because the type of madsim's own timeout future cannot
+    /// be named.
     pub(crate) struct Timeout<F> {
         #[pin]
         future: F,
@@ -74,7 +75,8 @@ impl AsyncRuntime for SimulatedRuntime {
         error.is_panic()
     }
 
-    /// The simulator replaces the system call by which this generator is seeded.
+    /// Returns the usual random number generator. It is deterministic here too, since the simulator
+    /// replaces the system call by which it is seeded.
     fn thread_rng() -> Self::ThreadLocalRng {
         TokioRuntime::thread_rng()
     }

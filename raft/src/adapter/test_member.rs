@@ -15,7 +15,8 @@ use crate::adapter::types::{MEMBERS, StoredMembers, encode_members};
 use crate::node::options::CoreOptions;
 use crate::node::raft_node::RaftNode;
 
-/// The stream of the member's log. Its Raft group is that of the states of rules.
+/// The stream that holds the test member's Raft log. The member belongs to the Raft group of the
+/// states of rules.
 pub(crate) const STREAM: StreamId = StreamId(RaftGroupId::RULE_STATES.0);
 
 pub(crate) struct TestMember {

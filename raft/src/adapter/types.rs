@@ -78,7 +78,8 @@ pub(crate) fn sole_vote(node: u64, last_term: u64) -> Vote {
     Vote::new_committed(last_term + 1, node)
 }
 
-/// The members of a new Raft group. They are in no entry of its log.
+/// Builds the initial membership of a new Raft group. It has no log id, since no entry of the log
+/// contains it.
 pub(crate) fn first_members(voters: BTreeSet<u64>, learners: BTreeSet<u64>) -> StoredMembers {
     StoredMembership::new(None, Membership::new_with_defaults(vec![voters], learners))
 }

@@ -18,7 +18,7 @@ tokio::task_local! {
     static SCOPE: Arc<AuditScope>;
 }
 
-/// The actor of one request.
+/// The audit context of one API request: who has made it, and whether it has an audit record yet.
 pub struct AuditScope {
     pub actor: Actor,
     has_record: AtomicBool,

@@ -78,7 +78,7 @@ impl Cluster {
     }
 }
 
-/// The clocks (decision 0099).
+/// Methods for the cluster time and the deletion clock (decision 0099).
 impl Cluster {
     /// The cluster time: the median of the cores' clocks.
     pub fn now(&self) -> Timestamp {
@@ -121,7 +121,7 @@ impl Cluster {
     }
 }
 
-/// The cluster metadata and the states of rules.
+/// Methods that read and change the cluster metadata and the states of rules.
 impl Cluster {
     /// The cluster metadata as the local replica has applied it. It is empty until a new core has
     /// its copy.
@@ -158,7 +158,7 @@ impl Cluster {
         self.groups.leads_rule_states()
     }
 
-    /// Changes the cluster metadata as soon as a quorum takes part, however long that takes.
+    /// Changes the cluster metadata, and retries for as long as its Raft group is unavailable.
     pub async fn change_eventually(&self, command: MetadataCommand) -> Result<(), Rejection> {
         self.groups.change_state_eventually(&command).await
     }
@@ -168,7 +168,7 @@ impl Cluster {
         self.groups.change_rule_states(command).await
     }
 
-    /// Changes the states of rules as soon as a quorum takes part.
+    /// Changes the states of rules, and retries for as long as their Raft group is unavailable.
     pub async fn change_rule_states_eventually(
         &self,
         command: &RuleChange,
@@ -177,7 +177,7 @@ impl Cluster {
     }
 }
 
-/// The Raft groups and their local replicas.
+/// Methods that concern the Raft groups and their local replicas.
 impl Cluster {
     /// Checks the number of a shard that a request names.
     pub fn shard(&self, number: u32) -> Result<ShardId, Rejection> {
@@ -246,7 +246,8 @@ impl Cluster {
         self.groups.applied_log(shard)
     }
 
-    /// Waits until Raft has left the replica of a shard that is being rebuilt.
+    /// Takes exclusive access to the local replica of a shard that is being rebuilt, once Raft has
+    /// stopped on it.
     pub async fn parked(&self, shard: ShardId) -> ParkedReplica {
         self.groups.parked(shard).await
     }
@@ -256,7 +257,7 @@ impl Cluster {
     }
 }
 
-/// The cores.
+/// Methods that concern the cluster's cores: their membership, their health, and requests to them.
 impl Cluster {
     /// The membership that this core uses. It may be newer than that in its cluster metadata.
     pub fn membership(&self) -> Arc<Membership> {
@@ -298,7 +299,8 @@ impl Cluster {
         self.node.is_up(core)
     }
 
-    /// Whether at least half of the staying cores have answered within two election timeouts.
+    /// Whether at least half of the cores that are not leaving, counting this one, have responded
+    /// within two election timeouts.
     pub fn reaches_half_of_cores(&self) -> bool {
         self.node.reaches_half_of_cores()
     }
@@ -349,13 +351,14 @@ impl Cluster {
         self.node.set_low_on_space(is_low);
     }
 
-    /// Records how many bytes of this core's disk are free. The log takes only a part of that for
-    /// members that are down.
+    /// Records how many bytes of this core's disk are free. The Raft logs use only a part of that
+    /// space to keep entries for members that are down.
     pub fn set_free_bytes(&self, bytes: u64) {
         self.groups.log_budget.set_available_bytes(bytes + self.store.log().bytes);
     }
 
-    /// Whether a core answers this one now. It does so even while it opens its data.
+    /// Sends a request to a core, and returns whether it responds. A core does so even while it is
+    /// still opening its data.
     pub async fn answers(&self, core: u64) -> bool {
         core == self.id()
             || self.node.ask(core, Traffic::Control, Identify {}, Bytes::new()).await.is_ok()
@@ -370,7 +373,8 @@ impl Cluster {
         self.node.ask(core, Traffic::Bulk, request, Bytes::new()).await
     }
 
-    /// Reports an error in a part of a response that the link cannot check.
+    /// Logs and counts a protocol violation by `core` that the caller has found, in a part of a
+    /// response that the link cannot check itself.
     pub fn report_protocol_error(&self, core: u64, what: &str) {
         self.node.report_protocol_error(core, what);
     }

@@ -37,7 +37,8 @@ impl Cluster {
         Ok(state)
     }
 
-    /// Makes the new generation durable, and has this core end so that it starts again.
+    /// Begins a new generation of the cluster with only the `survivors`, after the quorum was lost.
+    /// It saves the state and the new membership, and then makes this core restart.
     pub async fn begin_new_cluster(
         &self,
         state: &RestoredState,

@@ -20,7 +20,7 @@ use crate::replication::raft_groups::ChangeError;
 /// The most by which a watermark may be ahead of the cluster time. One that is further ahead comes
 /// from a wrong clock.
 const MAX_WATERMARK_LEAD: Millis = Millis::from_secs(10);
-/// The most by which the end of a window that is open now lies ahead of the clock.
+/// The most by which the end of a window that is still open can be later than the current time.
 const OPEN_WINDOW: Millis = Millis::MINUTE;
 /// The earliest plausible watermark: the beginning of 2026. No release existed before, so an
 /// earlier one is from a wrong clock.
@@ -101,7 +101,8 @@ impl Shards for Cluster {
 }
 
 impl Cluster {
-    /// Logs a delete for the local copies of edges. It has to come before the delete itself.
+    /// Adds a delete of series to the log from which edges repeat it on their local copies of the
+    /// data. It must be called before the delete itself is carried out.
     pub async fn log_delete(&self, request: &DeleteRequest) -> Result<(), ChangeError> {
         if self.membership().level < Levels::LOCAL_COPIES || self.metadata().edges.is_empty() {
             return Ok(());
@@ -195,8 +196,9 @@ impl Cluster {
         }
     }
 
-    /// Proposes messages in order, with watermarks that are not ahead of the cluster time. Otherwise
-    /// the edge would count as complete until then, whether it sends or not.
+    /// Proposes messages in order, after it has set the watermarks that are far ahead of the
+    /// cluster time back to the present. Otherwise the edge's data would count as complete up to
+    /// that future time, whether the edge sends it or not.
     async fn propose_from_the_future(
         &self,
         shard: ShardId,
@@ -233,8 +235,8 @@ impl Cluster {
         })
     }
 
-    /// Records as a loss that the shard has dropped samples which an edge has acknowledged by its
-    /// own clock.
+    /// Records a data loss for samples that the shard has dropped because they lie in the future.
+    /// The edge, whose clock is far ahead, has already acknowledged them to its clients.
     async fn record_samples_from_the_future(&self, shard: ShardId, edge: EdgeId) {
         let now = self.now();
         let mut loss = DataLoss::after(LossCause::MissingBatches, now, now, [shard.0]);

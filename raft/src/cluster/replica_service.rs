@@ -33,7 +33,8 @@ impl ReplicaService {
         ReplicaService { exports: ReplicaExports::new(cluster.store.clone()), cluster, reader }
     }
 
-    /// The caller must have checked that the request is from a core of the cluster.
+    /// Handles a request that another core has sent, and returns the response. The caller must have
+    /// checked that the request is from a core of the cluster.
     pub async fn answer(
         &self,
         request: RequestKind,

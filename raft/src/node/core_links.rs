@@ -18,13 +18,13 @@ pub struct CoreLinks {
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl CoreLinks {
-    /// Makes a link with a connection of its own.
+    /// Creates a link to the core at `address`, with a connection of its own.
     pub(crate) fn to(&self, address: &str, response_timeout: Duration) -> Link {
         let CoreLinks { endpoint, identity, protocol_errors } = self.clone();
         Link::new(endpoint, identity, vec![address.to_owned()], response_timeout, protocol_errors)
     }
 
-    /// Asks which core has an address.
+    /// Asks the core that listens at `address` for its identity.
     pub(crate) async fn identify(&self, address: &str) -> Result<CoreIdentity, LinkError> {
         self.to(address, RESPONSE_TIMEOUT).ask(Identify {}, Bytes::new()).await
     }

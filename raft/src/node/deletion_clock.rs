@@ -14,10 +14,10 @@ use tributary_time::{Millis, Timestamp};
 
 const CLOCK_FILE: &str = "CLOCK";
 const MAX_RATE: i64 = 2;
-/// The change of the clock after which its file is written again.
+/// How far the deletion clock must move before its file is written again.
 const SAVE_EVERY: Millis = Millis::from_mins(10);
-/// A clock that has been more than a day ahead of the cluster time for this long is set back. It
-/// would not protect from the next jump otherwise.
+/// How long the deletion clock may be more than a day ahead of the cluster time before it is reset
+/// to that time. Otherwise it would not protect the data from the next jump of the clocks.
 const SET_BACK_AFTER: Duration = Duration::from_secs(3600);
 
 /// A reading of the deletion clock. Only that clock creates one, so a function that takes it cannot
@@ -30,7 +30,7 @@ impl DeletionTime {
         self.0
     }
 
-    /// A reading without a clock, for the tests of other crates.
+    /// Creates a reading without a deletion clock, for the tests of other crates.
     #[doc(hidden)]
     pub fn for_test(time: Timestamp) -> Self {
         DeletionTime(time)
@@ -40,17 +40,19 @@ impl DeletionTime {
 #[derive(Default)]
 pub(crate) struct DeletionClock {
     reading: Mutex<Option<Reading>>,
-    /// The time in the file. It is locked while the file is written.
+    /// The time that was last saved in the file `CLOCK`. The lock is held while the file is
+    /// written.
     saved: tokio::sync::Mutex<Option<Timestamp>>,
 }
 
 struct Reading {
-    /// The latest time that is trusted.
+    /// The deletion clock's time: the latest time that it trusts to have really been reached.
     trusted: Timestamp,
     /// When `trusted` was last advanced.
     at: Instant,
-    /// The least by which the trusted time has been behind the cluster time. That much lag dates
-    /// from before this process, as from a time when all cores were down.
+    /// The smallest lag of `trusted` behind the cluster time that this process has seen. That much
+    /// lag is older than the process, for example because all cores were down, and so is no jump of
+    /// the clocks.
     least_lag: Option<Millis>,
     far_ahead_since: Option<Instant>,
 }
@@ -74,7 +76,8 @@ impl DeletionClock {
         Ok(())
     }
 
-    /// Writes the file, if the clock has changed much since the last time.
+    /// Saves the deletion clock in its file, unless it has moved by less than `SAVE_EVERY` since it
+    /// was last saved.
     pub(crate) async fn save(&self, disk: &dyn Disk) -> tributary_disk::Result<()> {
         let mut saved = self.saved.lock().await;
         let Some(deletion_time) = self.trusted() else { return Ok(()) };
@@ -85,12 +88,14 @@ impl DeletionClock {
         Ok(())
     }
 
-    /// The latest time that the clock trusts, or `None` until it has got its first time.
+    /// The latest time that the deletion clock trusts to have been reached, or `None` until the
+    /// clock is initialised.
     pub(crate) fn trusted(&self) -> Option<Timestamp> {
         self.reading.lock().as_ref().map(|reading| reading.trusted)
     }
 
-    /// Jumps ahead to a time that the file or another core's deletion clock vouches for.
+    /// Moves the deletion clock ahead to `time` at once, but never back. The time must come from a
+    /// trusted source, such as the clock's file or another core's deletion clock.
     pub(crate) fn trust(&self, time: Timestamp) {
         match &mut *self.reading.lock() {
             Some(reading) if reading.trusted >= time => {}
@@ -102,13 +107,15 @@ impl DeletionClock {
         }
     }
 
-    /// Jumps, ahead or back, to a time that an operator vouches for.
+    /// Sets the deletion clock, ahead or back, to a time that an operator has confirmed.
     pub(crate) fn set(&self, time: Timestamp) {
         *self.reading.lock() =
             Some(Reading { least_lag: Some(Millis::ZERO), ..Reading::new(time) });
     }
 
-    /// Moves towards the cluster time, and returns the time by which data may be deleted.
+    /// Advances the deletion clock towards the cluster time, at most twice as fast as monotonic
+    /// time. Returns the time against which retention is applied, or `None` until the clock is
+    /// initialised.
     pub(crate) fn advance(&self, cluster_time: Timestamp) -> Option<DeletionTime> {
         let mut reading = self.reading.lock();
         let reading = reading.as_mut()?;

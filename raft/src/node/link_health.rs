@@ -23,12 +23,12 @@ pub(super) struct LinkHealth {
     interruptions: VecDeque<Instant>,
     /// The connection's packet counts at the last call of `observe`.
     totals: PacketCounts,
-    /// The packets since the loss rate was last measured.
+    /// The packets that were sent and lost since the loss rate was last measured.
     sample: PacketCounts,
-    /// Whether the last sample has shown heavy loss. A single such sample may come from a short
-    /// interruption.
+    /// Whether the last measurement of the packet loss rate showed heavy loss. A single such
+    /// measurement may come from a short interruption.
     was_sample_lossy: bool,
-    /// When two samples in a row have last shown heavy loss.
+    /// When two measurements in a row last showed heavy packet loss.
     lossy_at: Option<Instant>,
 }
 

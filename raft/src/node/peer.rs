@@ -32,16 +32,19 @@ pub(crate) struct Peer {
     /// When this process has learnt of the core.
     known_since: Instant,
     report: Mutex<Option<PeerReport>>,
-    /// The longest time between two reports since `take_longest_gap` was last called.
+    /// The longest time between two of the peer's responses to heartbeats since `take_longest_gap`
+    /// was last called.
     longest_gap: Mutex<Duration>,
     /// The cores to which this peer can relay, each with the round trip in microseconds.
     good_links: Mutex<BTreeMap<u64, u64>>,
     direct: Mutex<LinkHealth>,
     relay: Mutex<Weak<Peer>>,
-    /// Since when requests are relayed, or the direct link loses many packets.
+    /// Since when the direct link to this peer has been faulty: requests are relayed through a
+    /// third core, or the link loses many packets.
     faulty_since: Mutex<Option<Instant>>,
-    /// Since when the core says that its link to this one is bad. Only the sender of a packet
-    /// notices that it was lost.
+    /// Since when the peer has been reporting that its link to the local core is bad. The local
+    /// core cannot measure that direction, since only the sender of a packet notices that it was
+    /// lost.
     avoided_since: Mutex<Option<Instant>>,
 }
 
@@ -51,9 +54,9 @@ pub(crate) struct Peer {
 pub(crate) enum Traffic {
     /// Heartbeats and elections.
     Control,
-    /// Entries of logs.
+    /// The replication of Raft log entries.
     Entries,
-    /// Queries and copies.
+    /// Queries, and copies of replicas.
     Bulk,
 }
 
@@ -137,7 +140,8 @@ impl Peer {
         *avoided_since = is_avoided.then(|| avoided_since.unwrap_or(asked_at));
     }
 
-    /// The longest time without a response since the last call.
+    /// Returns the longest time for which the peer has not responded to heartbeats since the last
+    /// call.
     pub(crate) fn take_longest_gap(&self) -> Duration {
         let ended = std::mem::take(&mut *self.longest_gap.lock());
         ended.max(self.silence())
@@ -182,12 +186,13 @@ impl Peer {
         *faulty_since = is_faulty.then(|| faulty_since.unwrap_or_else(Instant::now));
     }
 
-    /// The core through which requests go, unless they take the direct link.
+    /// The third core that relays requests to this peer, or `None` if they take the direct link.
     pub(crate) fn relay(&self) -> Option<Arc<Peer>> {
         self.relay.lock().upgrade()
     }
 
-    /// Whether the core has been running for a while behind a link that is broken or unreliable.
+    /// Whether the peer is running, but the direct link to it has been broken or unreliable for at
+    /// least `REPORT_FAULT_AFTER`.
     pub(crate) fn has_faulty_link(&self) -> bool {
         self.faulty_since.lock().is_some_and(|since| since.elapsed() >= REPORT_FAULT_AFTER)
     }

@@ -8,9 +8,9 @@ use tributary_time::{Millis, Timestamp};
 
 #[derive(Clone, Copy)]
 pub(crate) struct PeerReport {
-    /// When the response has arrived.
+    /// When the response to the heartbeat arrived.
     pub(crate) at: Instant,
-    /// When the heartbeat was sent. The core has read its clocks in between.
+    /// When the heartbeat was sent. The peer read its clocks between this time and `at`.
     asked_at: Instant,
     clock: Timestamp,
     cluster_time: Option<Timestamp>,
@@ -40,8 +40,9 @@ impl PeerReport {
         }
     }
 
-    /// Of the times that the core's clock may show now, the one that is nearest to `time`. So a
-    /// response that was delayed does not look like a wrong clock.
+    /// Estimates what the peer's clock shows now. The round trip of the heartbeat leaves a range of
+    /// possible times, of which this returns the one nearest to `time`. So a delayed response does
+    /// not look like a wrong clock.
     pub(crate) fn clock_near(&self, time: Timestamp) -> Timestamp {
         let earliest = later(self.clock, self.at.elapsed());
         time.max(earliest).min(later(self.clock, self.asked_at.elapsed()))

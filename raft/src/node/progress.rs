@@ -20,30 +20,34 @@ use tributary_metadata::RaftGroupId;
 use tributary_proto::Timeline;
 
 const PROGRESS_FILE: &str = "PROGRESS";
-/// The least time for which the metrics show a revert. Small replicas are copied between two
-/// scrapes.
+/// The least time for which the metrics show that the data folder was reverted. Without it a revert
+/// could go unseen, since small replicas are copied again between two scrapes.
 const REPORT_FOR: Duration = Duration::from_secs(60);
 
-/// This core's progress mark, the marks that it has seen of others, and its stale replicas.
+/// The state for detecting that this core's data folder was reverted, as to a disk snapshot: its
+/// progress mark (a counter that rises every few seconds), the marks that it has seen of other
+/// cores, and the replicas that a revert has made stale.
 #[derive(Default)]
 pub(crate) struct Progress {
     /// When this process has begun to send heartbeats.
     pub(crate) asking_since: OnceLock<Instant>,
     record: watch::Sender<ProgressRecord>,
-    /// When this process has found out that it was reverted.
+    /// When this process found out that its data folder was reverted.
     noticed_at: Mutex<Option<Instant>>,
 }
 
 #[derive(Clone, Default)]
 pub(super) struct ProgressRecord {
-    /// This core's mark. A higher one is told to others only once it is saved.
+    /// This core's progress mark, a counter that rises every few seconds. A higher value is told to
+    /// other cores only once it is saved.
     mark: u64,
-    /// The highest mark of each other core.
+    /// The highest progress mark that this core has seen of each other core, by core id.
     seen: BTreeMap<u64, u64>,
-    /// The Raft groups with stale replicas, each with the timeline in which it became stale. A
-    /// rebuild ends that state.
+    /// The Raft groups whose local replicas are stale because the data folder was reverted, each
+    /// with its timeline at that moment. A rebuild begins a new timeline, and so ends that state.
     stale: BTreeMap<u32, Timeline>,
-    /// The version of the membership of the core that has last noticed a revert of this one.
+    /// The membership version of the witness: the core that last noticed that this core's data
+    /// folder was reverted.
     witness_version: u64,
 }
 
@@ -59,7 +63,8 @@ impl Progress {
         Ok(())
     }
 
-    /// Raises this core's mark, and saves it together with the marks that it has seen of `cores`.
+    /// Raises this core's progress mark by one, and saves it together with the marks that it has
+    /// seen of `cores`.
     pub(crate) async fn advance(
         &self,
         disk: &dyn Disk,
@@ -77,7 +82,7 @@ impl Progress {
         self.record.borrow().mark
     }
 
-    /// The highest mark that this core has seen of another one, or zero.
+    /// The highest progress mark that this core has seen of `core`, or zero.
     pub(crate) fn seen_mark(&self, core: u64) -> u64 {
         self.record.borrow().seen.get(&core).copied().unwrap_or(0)
     }
@@ -89,7 +94,8 @@ impl Progress {
         });
     }
 
-    /// Whether any replica is stale.
+    /// Whether this core's data folder was reverted, and some of its replicas have not been copied
+    /// again yet.
     pub(crate) fn is_reverted(&self) -> bool {
         !self.record.borrow().stale.is_empty()
     }
@@ -102,18 +108,21 @@ impl Progress {
         self.noticed_at.lock().map(|at| at.elapsed())
     }
 
-    /// The timeline in which a replica has become stale, if it has.
+    /// The timeline in which a revert of the data folder made the local replica of `group` stale,
+    /// or `None` if it is not marked as stale.
     pub(crate) fn stale_in(&self, group: RaftGroupId) -> Option<Timeline> {
         self.record.borrow().stale.get(&group.0).copied()
     }
 
-    /// Takes note that a replica was copied, or is gone.
+    /// Records that the local replica of `group` is no longer stale, since it was copied again or
+    /// is gone.
     pub(crate) fn clear_stale(&self, group: RaftGroupId) {
         self.record.send_if_modified(|record| record.stale.remove(&group.0).is_some());
     }
 
-    /// Records that a witness has seen the higher `mark` of this core, so that the replicas of the
-    /// Raft groups in `stale` have gone back in time.
+    /// Records that this core's data folder was reverted: another core, the witness, has seen it at
+    /// the higher progress mark `mark`. The local replicas of the Raft groups in `stale` become
+    /// stale.
     pub(super) fn note_revert(
         &self,
         mark: u64,
@@ -128,7 +137,8 @@ impl Progress {
         });
     }
 
-    /// The membership version of the core that has last noticed a revert of this one.
+    /// The membership version of the witness: the core that last noticed that this core's data
+    /// folder was reverted.
     pub(super) fn witness_version(&self) -> u64 {
         self.record.borrow().witness_version
     }

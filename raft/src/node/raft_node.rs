@@ -52,7 +52,7 @@ pub struct RaftNode {
     pub(crate) progress: Progress,
     pub(crate) slowness: Mutex<Slowness>,
     isolation: Mutex<Isolation>,
-    /// The membership that is in use, and what follows from it.
+    /// The membership that is in use, and the cores to which it assigns each Raft group.
     pub(crate) topology: watch::Sender<Arc<Topology>>,
     /// The newest membership that the core has seen. It is used once it is saved.
     newest_membership: watch::Sender<Arc<Membership>>,
@@ -60,7 +60,8 @@ pub struct RaftNode {
     /// its copy.
     pub(crate) state: watch::Sender<Arc<ClusterMetadata>>,
     pub(crate) rule_states: watch::Sender<Arc<RuleStates>>,
-    /// Signals that the data folder has a new cluster, for which the core has to start again.
+    /// Signals that a new generation of the cluster was written to the data folder after a loss of
+    /// the quorum, so that the core has to restart.
     pub(crate) new_cluster: Notify,
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
     /// The longest time that a task has lately waited for a processor, and when that was.
@@ -148,7 +149,8 @@ impl RaftNode {
         self.membership().settings.election_timeout().max(WAITS_PER_HEARTBEAT * lag)
     }
 
-    /// Takes note that a task has woken this much too late.
+    /// Records that a task woke `lag` too late because it had to wait for a CPU. The longest recent
+    /// lag lengthens the election timeout.
     pub(crate) fn note_lag(&self, lag: Duration) {
         let (longest, at) = &mut *self.lag.lock();
         if lag < MAX_LAG && (lag > *longest || at.elapsed() > LAG_MEMORY) {
@@ -224,7 +226,7 @@ impl RaftNode {
     }
 }
 
-/// The other cores.
+/// Methods that concern the other cores.
 impl RaftNode {
     pub(crate) fn peers(&self) -> Vec<Arc<Peer>> {
         self.peers.lock().values().cloned().collect()
@@ -277,7 +279,8 @@ impl RaftNode {
         membership.cores.keys().filter(|core| !membership.is_lost(**core)).count() / 2 + 1
     }
 
-    /// Whether at least half of the staying cores have answered within two election timeouts.
+    /// Whether at least half of the cores that are not leaving, counting this one, have responded
+    /// within two election timeouts.
     pub(crate) fn reaches_half_of_cores(&self) -> bool {
         let membership = self.membership();
         let limit = 2 * self.election_timeout();
@@ -286,8 +289,9 @@ impl RaftNode {
         2 * heard.count() >= membership.staying().count()
     }
 
-    /// Whether most cores are behind unreliable links, or this core keeps losing contact with most.
-    /// No relay helps then, and it would keep winning and losing its leaderships.
+    /// Whether this core's network is unreliable: its links to most cores are unreliable, or it
+    /// keeps losing contact with most cores. No relay helps then, and the core would keep winning
+    /// and losing its leaderships.
     pub(crate) fn has_unreliable_network(&self) -> bool {
         self.holds_for_most_cores(Peer::has_unreliable_link) || self.isolation.lock().is_recurring()
     }
@@ -299,7 +303,8 @@ impl RaftNode {
         self.isolation.lock().observe(Instant::now(), is_isolated);
     }
 
-    /// Whether more than half of the staying cores are peers that meet a condition.
+    /// Whether `holds` is true for more than half of the cores that are not leaving. This core
+    /// counts as one for which it is false.
     fn holds_for_most_cores(&self, holds: impl Fn(&Peer) -> bool) -> bool {
         let membership = self.membership();
         let is_met = |core| self.peer(core).is_ok_and(|peer| holds(&peer));
@@ -328,7 +333,8 @@ impl RaftNode {
         voters
     }
 
-    /// The time by which data may be deleted. It is `None` while the clocks do not agree.
+    /// The time against which retention is applied, so that a jump of the clocks deletes nothing.
+    /// It is `None` while the cores' clocks do not agree.
     pub(crate) fn deletion_time(&self) -> Option<DeletionTime> {
         if !self.agree_on_time() {
             return None;
@@ -342,7 +348,8 @@ impl RaftNode {
         self.deletion_clock.advance(now)
     }
 
-    /// Reports an error in a part of a response that the link cannot check.
+    /// Logs and counts a protocol violation by `core` that the caller has found, in a part of a
+    /// response that the link cannot check itself.
     pub(crate) fn report_protocol_error(&self, core: u64, what: &str) {
         if let Some(links) = &self.links {
             links.protocol_errors.report(&self.membership().name(core), what);

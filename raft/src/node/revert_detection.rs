@@ -11,11 +11,14 @@ use tributary_metadata::{RaftGroupId, is_quorum};
 use crate::node::raft_node::RaftNode;
 
 /// The number of election timeouts for which a core that has started waits to hear from all others,
-/// before it takes part in an election. A missing core may be the only witness of a revert.
+/// before it takes part in an election. A missing core may be the only one that can tell that this
+/// core's data folder was reverted.
 const WITNESS_TIMEOUTS: u32 = 3;
 
 impl RaftNode {
-    /// Compares this core's mark with the highest one that `witness` has seen of it.
+    /// Detects a revert of this core's data folder, and then marks all its replicas as stale. The
+    /// folder was reverted if `seen`, the highest progress mark that the core `witness` has seen of
+    /// this core, is above this core's own mark.
     pub(crate) fn check_own_mark(&self, witness: u64, seen: u64, witness_version: u64) {
         if seen <= self.progress.mark() {
             return;
@@ -30,23 +33,25 @@ impl RaftNode {
         self.progress.note_revert(seen, witness_version, stale.collect());
     }
 
-    /// Whether the other cores have had their chance to say that this one was reverted.
+    /// Whether the other cores have had their chance to report that this core's data folder was
+    /// reverted: all have responded to a heartbeat, or the wait for them has timed out.
     pub(crate) fn has_heard_witnesses(&self) -> bool {
         let waited = self.progress.asking_since.get().map(Instant::elapsed);
         self.peers().iter().all(|peer| peer.report().is_some())
             || waited >= Some(WITNESS_TIMEOUTS * self.election_timeout())
     }
 
-    /// Whether a stale replica has to wait for a copy. The membership may have gone back in time
-    /// too, so only a current one can show that there is no leader to copy from.
+    /// Whether a replica that is stale after a revert of the data folder has to wait for a copy of
+    /// the leader's. The membership may have been reverted too, so only a current one can show that
+    /// there is no leader to copy from.
     pub(crate) fn needs_copy_after_revert(&self, group: RaftGroupId) -> bool {
         self.membership().version < self.progress.witness_version()
             || !self.has_heard_witnesses()
             || self.has_unreverted_quorum(group)
     }
 
-    /// Whether the local replica of a Raft group has gone back in time, and has not been copied or
-    /// rebuilt since.
+    /// Whether the local replica of a Raft group has gone back in time with a revert of the data
+    /// folder, and has not been copied or rebuilt since.
     pub(crate) fn is_stale(&self, group: RaftGroupId) -> bool {
         let stale_in = self.progress.stale_in(group);
         stale_in.is_some_and(|timeline| timeline == self.membership().timeline_of(group.number()))

@@ -8,16 +8,18 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tributary_proto::link::{Latencies, SlowCause};
 
-/// The shortest wait for the disk that can count as slow.
+/// The lowest disk latency at which a core can count as slow, however fast the others are.
 const MIN_DISK_WAIT: Duration = Duration::from_millis(500);
-/// The shortest wait for a processor or the network that can count as slow.
+/// The lowest CPU or network latency at which a core can count as slow, however fast the others
+/// are.
 const MIN_OTHER_WAIT: Duration = Duration::from_millis(250);
-/// A wait counts as slow only if it is more than this many times that of the other cores.
+/// A core counts as slow only if its latency is more than this many times that of the other cores.
 const RATIO: u64 = 5;
 /// The number of latest samples whose median is a core's latency. There is one sample each second.
 const SAMPLES: usize = 9;
-/// How long a core has to seem slow before it counts as slow. The medians of the others follow a
-/// common cause within this time, and its own medians forget a single stall.
+/// How long a core has to seem slow before it counts as slow. Within this time, a cause that
+/// affects all cores shows in the median latencies of the others too, and a single stall drops out
+/// of the core's own medians.
 const CONFIRMATION: Duration = Duration::from_secs(8);
 /// How long a slow core has to seem fast before it counts as recovered. Each relapse doubles that,
 /// up to `MAX_PROBATION`.
@@ -30,21 +32,23 @@ pub(crate) struct Slowness {
     cpu: Samples,
     network: Samples,
     cause: SlowCause,
-    /// Since when the comparison has contradicted `cause`.
+    /// Since when the comparison with the other cores has disagreed with `cause` on whether this
+    /// core is slow.
     contradicted_since: Option<Instant>,
     probation: Duration,
     recovered_at: Option<Instant>,
 }
 
-/// The longest waits of one second.
+/// The longest times for which this core has waited for its disk, a CPU and the network during one
+/// second.
 pub(crate) struct Waits {
-    /// The longest write to the log, or `None` if nothing was written.
+    /// The duration of the longest write to the log, or `None` if nothing was written.
     pub(crate) disk: Option<Duration>,
     pub(crate) cpu: Duration,
     pub(crate) network: Duration,
 }
 
-/// The latest samples in microseconds, the oldest first.
+/// The latest measurements of one latency (disk, CPU or network) in microseconds, the oldest first.
 #[derive(Default)]
 struct Samples([u64; SAMPLES]);
 
@@ -61,8 +65,9 @@ impl Slowness {
         }
     }
 
-    /// Adds the waits of a second. `others` are the latencies of the cores that answer, and `quorum`
-    /// of them have to be much faster.
+    /// Adds one second's latency measurements, and updates whether this core counts as slow.
+    /// `others` are the latencies of the cores that respond. This core seems slow if at least
+    /// `quorum` of them are much faster.
     pub(crate) fn observe(
         &mut self,
         now: Instant,

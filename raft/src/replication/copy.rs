@@ -86,8 +86,9 @@ impl ReplicaCopy<'_> {
         }
     }
 
-    /// The metadata of the new log. A replica must never go back, neither with its vote nor with
-    /// its entries.
+    /// Returns the vote and the members to store in the log of the copied replica. A replica must
+    /// never go back, so this keeps the local vote if that is higher, and fails if the local log is
+    /// ahead of the export.
     fn metadata(
         &self,
         export: &ExportResponse,

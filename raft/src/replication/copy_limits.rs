@@ -11,7 +11,7 @@ use tributary_runtime::{Budget, NamedBudget, Permit};
 const BUDGET_BYTES: u64 = 64 << 20;
 /// The least number of bytes that a copy takes from the budget, however small its shard is.
 const MIN_COPY_BYTES: u64 = 1 << 20;
-/// The number of copies that run at once however large their shards are.
+/// The number of shard copies that can always run at once, however large the shards are.
 pub(super) const LARGE_COPIES: u64 = 4;
 
 pub(crate) struct CopyLimits {
@@ -40,7 +40,7 @@ impl CopyLimits {
         self.running_bytes.acquire(bytes as usize).await
     }
 
-    /// Waits until a file of this size may be requested.
+    /// Waits until the rate limit for shard copies allows a file of this size to be requested.
     pub(super) async fn admit_file(&self, bytes: u64) {
         let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         let start_at = {

@@ -17,8 +17,9 @@ use crate::error::ReplicationError;
 use crate::replication::leaderships::Leadership;
 use crate::replication::raft_group::RaftGroup;
 
-/// The number of places by which a core falls back in the order of elections after a revert. So all
-/// others call one first, since they may have more entries.
+/// The number that is added to a core's rank after a revert of its data folder. Voters call
+/// elections in the order of their ranks, so all others, which may have more entries, call one
+/// first.
 const REVERTED_RANK: u32 = 6;
 
 impl RaftGroup {
@@ -59,7 +60,8 @@ impl RaftGroup {
         }
     }
 
-    /// The number of running cores that should lead rather than this one.
+    /// This core's position in the order in which voters call elections: the number of running
+    /// cores that are preferred to it as the leader, plus `REVERTED_RANK` after a recent revert.
     fn rank(&self) -> u32 {
         let in_order = self.node.preferred_leaders(self.id);
         let preferred = in_order.iter().take_while(|core| **core != self.node.id);
@@ -150,7 +152,7 @@ impl RaftGroup {
     }
 }
 
-/// The responses to the requests of other cores.
+/// The handlers for the Raft requests of other cores.
 impl RaftGroup {
     pub(crate) async fn answer_vote(
         &self,

@@ -18,11 +18,11 @@ use crate::adapter::instance::Instance;
 use crate::adapter::types::{StoredMembers, Vote, is_joint_quorum};
 use crate::replication::raft_group::{Order, RaftGroup, Stage};
 
-/// The least time between two appends without entries. Under overload all followers lag, and more
-/// appends would not help.
+/// The least time between two empty append requests, by which a leader tells lagging followers who
+/// leads and what is committed. Under overload all followers lag, and more requests would not help.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// This core as the leader of a Raft group, at one moment.
+/// A snapshot of this core's state as the leader of a Raft group.
 pub(crate) struct Leadership {
     pub(super) instance: Arc<Instance>,
     pub(super) vote: Vote,
@@ -39,7 +39,7 @@ impl Leadership {
     }
 }
 
-/// The side of the leader.
+/// The leader's side of the heartbeats.
 impl RaftGroup {
     /// The state of this core's leadership, or `None` unless it leads. A leader whose disk has
     /// stalled also gets `None` and so keeps silent, which makes the others elect a new one. If a
@@ -69,7 +69,8 @@ impl RaftGroup {
         })
     }
 
-    /// The part of a heartbeat to `core`, if this core leads.
+    /// What a heartbeat to `core` says about this Raft group: the term, the progress of the log,
+    /// and the role of that core. It is `None` unless this core is the leader.
     pub(super) fn leadership_for(&self, core: u64) -> Option<LedGroup> {
         let leadership = self.leadership()?;
         let role = if leadership.members.membership().get_node(&core).is_some() {
@@ -105,7 +106,8 @@ impl RaftGroup {
         heard.replicated
     }
 
-    /// Records a core's response to `lead`.
+    /// Records the follower state with which `core` has responded to the heartbeat that carried
+    /// `lead`. If it is a lagging member, this may also trigger an empty append request.
     pub(super) async fn note_follower(&self, core: u64, lead: &LedGroup, state: FollowerState) {
         if Timeline::from_term(lead.term) < self.node.membership().timeline_of(self.id.number()) {
             return;
@@ -145,7 +147,7 @@ impl RaftGroup {
     }
 }
 
-/// The side of every other core.
+/// The side of the cores that receive a leader's heartbeats.
 impl RaftGroup {
     pub(super) fn answer_leadership(&self, leader: u64, lead: &LedGroup) -> FollowerState {
         let vote = Vote::new_committed(lead.term, leader);

@@ -18,9 +18,10 @@ pub(super) enum Need {
     /// A member needs the entries from the index `from` on. Without them it has to copy a replica
     /// of `copy_bytes`.
     Entries { from: u64, copy_bytes: u64 },
-    /// The entries after a copy that is under way.
+    /// A member is copying the replica, and will then need the entries that were appended
+    /// meanwhile.
     AfterCopy,
-    /// The entries from this index on, which are not in the bucket yet.
+    /// The backup needs the entries from the index `from` on, which have not been uploaded yet.
     Backup { from: u64 },
 }
 
@@ -33,8 +34,8 @@ impl LogBudget {
         self.available_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Which entries a shard keeps for a need, within its share of the budget. `replicas` is the
-    /// number of shards on this core.
+    /// Decides which log entries a shard keeps to meet `need`, within its share of the core's
+    /// budget for logs. `replicas` is the number of shards on this core.
     pub(super) fn kept_for(&self, need: Need, replicas: u64) -> KeptEntries {
         let available_bytes = self.available_bytes.load(Ordering::Relaxed);
         // Purged entries may take as much space again, until their segments are rewritten.

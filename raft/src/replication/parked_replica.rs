@@ -29,8 +29,8 @@ pub struct ParkedReplica {
 }
 
 impl RaftGroups {
-    /// Waits until the runner has left the replica alone, which it does only while the shard is
-    /// being rebuilt.
+    /// Takes exclusive access to a shard's local replica. It waits until Raft has stopped on the
+    /// replica and released it, which happens only while the shard is being rebuilt.
     pub async fn parked(&self, shard: ShardId) -> ParkedReplica {
         let _lock = self.for_shard(shard).replica_lock.clone().lock_owned().await;
         ParkedReplica { replica: self.replica(shard).clone(), node: self.node.id, _lock }

@@ -22,7 +22,7 @@ pub(super) struct Situation<'a> {
     pub(super) wanted_holders: &'a [u64],
     /// Whether a replica runs on a core.
     pub(super) has_replica: &'a dyn Fn(u64) -> bool,
-    /// Whether the replica on a core is caught up, and will stay so.
+    /// Whether the replica on a core is caught up, and that core is not about to stop.
     pub(super) is_healthy: &'a dyn Fn(u64) -> bool,
     /// Whether a core copies the leader's replica. Only this leader keeps the entries after that
     /// copy.

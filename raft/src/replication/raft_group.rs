@@ -28,21 +28,21 @@ pub(crate) struct RaftGroup {
     /// The vote of the newest leader of which this core has heard. That leader may be gone.
     pub(super) leaders_vote: watch::Sender<Option<Vote>>,
     pub(crate) activity: Arc<Activity>,
-    /// The leader's latest order for the runner of the local replica. The leader repeats it until
-    /// it is carried out.
+    /// The leader's latest order to copy or delete the local replica, for the task that runs that
+    /// replica. The leader repeats it until it is carried out.
     pub(super) order: watch::Sender<Option<Order>>,
     heard: Mutex<Heard>,
     /// The bytes that are still to come while the local replica is being copied.
     pub(super) bytes_to_copy: Arc<Gauge>,
     /// Wakes this core as the leader when the state of a follower has changed.
     pub(super) follower_changed: Notify,
-    /// One permit for the proposal that is under way, since openraft's queue has no limit.
+    /// Limits the Raft group to one proposal at a time, since openraft's queue has no limit.
     pub(super) proposing: Arc<Semaphore>,
-    /// One permit for the leader's append request that is being written, since openraft's queue has
-    /// no limit.
+    /// Limits the replica to writing one of the leader's append requests at a time, since
+    /// openraft's queue has no limit.
     appending: Arc<Semaphore>,
-    /// The exclusive right to the local replica. The runner holds it, except while the shard is
-    /// being rebuilt.
+    /// The lock for exclusive access to the local replica. The task that runs Raft on the replica
+    /// holds it, except while the shard is being rebuilt.
     pub(super) replica_lock: Arc<tokio::sync::Mutex<()>>,
     /// The timeline of the latest entry that this core has proposed, and the length of the log with
     /// it.
@@ -72,7 +72,8 @@ pub(super) enum Order {
 /// The information from the latest heartbeats and their responses, each with its time.
 #[derive(Default)]
 pub(super) struct Heard {
-    /// The number of entries that the leader had applied.
+    /// The number of entries that the leader had applied according to its heartbeats, and when this
+    /// core heard that.
     pub(super) applied: Option<(u64, Instant)>,
     /// The number of entries that all members have. It is zero while that is unknown.
     pub(super) replicated: u64,

@@ -34,12 +34,13 @@ use crate::replication::raft_group::{RaftGroup, Stage};
 
 /// An upper bound for the bytes that an entry adds to its commands in the log.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
-/// How long an entry that the leader has applied may take to reach this core. After that, it is
-/// acknowledged all the same.
+/// How long this core waits to apply an entry that it has proposed, once the leader has applied it.
+/// After that, the entry is acknowledged all the same.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
-/// The number of watermarks in a window (edges times shards) at which each is delayed by a full
-/// second, so that they share Raft entries. With fewer there is less to gain, and they wait less.
+/// The number of watermarks per window (edges times shards) from which each watermark is held back
+/// for a full second, so that many share one Raft entry. With fewer watermarks there is less to
+/// gain, and the delay is shorter.
 const WATERMARKS_FOR_LONGEST_DELAY: u32 = 100 * 64;
 
 /// Why the cluster metadata was not changed.
@@ -67,14 +68,15 @@ pub struct RaftGroups {
     rule_states: RaftGroup,
     /// Held while this core reports the members of its Raft groups.
     pub(super) reporting: tokio::sync::Mutex<()>,
-    /// Held while this core records a loss.
+    /// Held while this core records a data loss in the cluster metadata.
     pub(crate) recording_loss: tokio::sync::Mutex<()>,
     /// Signals that this core has won an election, so that it tells the others at once.
     pub(super) elected: watch::Sender<()>,
     /// Whether the cluster has format level 2, and the data folder says so.
     pub(super) has_raised_format: AtomicBool,
     pub(super) copy_limits: Arc<CopyLimits>,
-    /// The bytes that each log may keep in front of its checkpoint, whatever `log_budget` allows.
+    /// The bytes of entries that each Raft log may keep although its checkpoint contains them, even
+    /// if `log_budget` allows less.
     pub(super) usual_log_bytes: u64,
     pub(crate) log_budget: LogBudget,
     pub(crate) metrics: Arc<ReplicationMetrics>,
@@ -123,7 +125,8 @@ impl RaftGroups {
         self.for_shard(shard).leader()
     }
 
-    /// Returns a shard's progress as of this core's latest proposal.
+    /// Returns a shard's timeline and log length as of this core's latest proposal, and how many of
+    /// its entries are backed up.
     pub(crate) fn progress(&self, shard: ShardId) -> ShardProgress {
         let (timeline, entries) = *self.for_shard(shard).proposed.lock();
         ShardProgress {
@@ -164,7 +167,8 @@ impl RaftGroups {
     }
 }
 
-/// The cluster metadata and the states of rules.
+/// Methods for the two Raft groups that are not shards: the cluster metadata and the states of
+/// rules.
 impl RaftGroups {
     /// Whether the replicas of the cluster metadata and of the states of rules run on this core.
     pub fn has_state(&self) -> bool {
@@ -190,7 +194,7 @@ impl RaftGroups {
         timeout(PROPOSE_TIMEOUT, in_use).await.map_err(|_| lags())
     }
 
-    /// Changes the cluster metadata as soon as a quorum takes part, however long that takes.
+    /// Changes the cluster metadata, and retries for as long as its Raft group is unavailable.
     pub async fn change_state_eventually(
         &self,
         command: &MetadataCommand,
@@ -203,7 +207,7 @@ impl RaftGroups {
         change(&self.rule_states, command.encode()).await
     }
 
-    /// Changes the states of rules as soon as a quorum takes part.
+    /// Changes the states of rules, and retries for as long as their Raft group is unavailable.
     pub async fn change_rule_states_eventually(
         &self,
         command: &RuleChange,

@@ -45,8 +45,8 @@ impl RaftGroups {
         }
     }
 
-    /// Takes the next step of the plan, if there is one. Returns whether another step may follow at
-    /// once.
+    /// Takes the next step, if there is one, that moves the Raft group's replicas or its leadership
+    /// to the cores where they should be. Returns whether another step may follow at once.
     async fn take_next_step(&self, group: &RaftGroup) -> Result<bool, ChangeError> {
         let leadership = group
             .leadership()
@@ -91,8 +91,8 @@ impl RaftGroups {
         Ok(true)
     }
 
-    /// Records the Raft group's members in the cluster metadata. This comes before each step, so
-    /// that the cluster's membership keeps every core that may become a voter by the step.
+    /// Records the Raft group's members in the cluster metadata. This comes before each rebalancing
+    /// step, so that the cluster's membership keeps every core that the step may make a voter.
     async fn report_members(
         &self,
         group: &RaftGroup,

@@ -48,8 +48,8 @@ const COPY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::fro
 /// How long to wait for openraft to take a snapshot. If it takes longer, the purge may be put off
 /// until the next checkpoint.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a sole member waits for its own election, which needs two writes. If its disk takes
-/// none, it serves reads after this time.
+/// How long the only member of a Raft group waits for its own election, which needs two writes. If
+/// its disk accepts no writes, it begins to serve reads after this time anyway.
 const SOLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a log is purged between checkpoints, since a member may have caught up, or the disk
 /// may have become tight.
@@ -157,7 +157,8 @@ impl Runner {
         self.shutdown.requested().await;
     }
 
-    /// Whether the replica has gone back in time, and has to wait for a copy.
+    /// Whether the replica has gone back in time with a revert of the data folder, and has to wait
+    /// for a copy of the leader's.
     fn is_stale(&self) -> bool {
         let node = &self.groups.node;
         let id = self.replica.id();
@@ -197,7 +198,8 @@ impl Runner {
             .await;
     }
 
-    /// Waits until the replica is open, there is a job, a rebuild begins, or the core stops.
+    /// Keeps the replica out of service until it is open and not stale, a rebuild begins, or the
+    /// core stops. If the leader orders a copy or a deletion first, this returns that job.
     async fn stay_closed(&self, copy_at: Instant, timeline: Timeline) -> Option<Job<'_>> {
         self.enter(Stage::Closed);
         let is_usable = async {
@@ -341,8 +343,9 @@ impl Runner {
         let _ = wait.metrics(|metrics| metrics.snapshot >= released, "a snapshot").await;
     }
 
-    /// The entries in front of the checkpoint that the backup and the other members may still need.
-    /// After a restart, the first entry of the log only gives its id, so one more is kept.
+    /// Decides which entries to keep although the checkpoint contains them, because the backup or
+    /// the other members may still need them. After a restart, the first entry of the log only
+    /// gives its id, so one more is kept.
     async fn kept_entries(&self, instance: &Instance, checkpoint: LogPosition) -> Vec<KeptEntries> {
         let RaftGroups { node, usual_log_bytes, log_budget, .. } = &*self.groups;
         let usual = |from| KeptEntries { from, bytes: *usual_log_bytes };
@@ -417,7 +420,8 @@ impl Runner {
         self.groups.copy_limits.admit_shard(bytes.unwrap_or(u64::MAX)).await
     }
 
-    /// Stops openraft. Returns `job` unless the stop hangs: other shards must not wait for that.
+    /// Stops openraft, and returns `job` for the caller to carry out. If the stop hangs, the job is
+    /// dropped instead, so that other shards do not wait for its copy permit.
     async fn stop<'a>(&self, instance: &Instance, job: Option<Job<'a>>) -> Option<Job<'a>> {
         self.enter(Stage::Starting);
         self.group().activity.current.clear();

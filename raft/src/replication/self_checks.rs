@@ -15,13 +15,14 @@ use crate::replication::heartbeats::HEARTBEAT_INTERVAL;
 use crate::replication::raft_groups::RaftGroups;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The length of the sleep that measures the wait for a processor, which is the time by which the
-/// sleep ends too late.
+/// The length of the sleep by which a core measures its CPU latency. The latency is the time by
+/// which the sleep ends too late.
 const CPU_PROBE: Duration = Duration::from_millis(200);
-/// How often the progress mark rises. A data folder that goes back by less may not be noticed.
+/// How often a core raises its progress mark, the counter by which a revert of its data folder is
+/// detected. A revert by less than this may not be noticed.
 const MARK_EVERY: Duration = Duration::from_secs(5);
-/// The deletion clock of a cluster that has none yet begins at most this long after the last day
-/// with data. The cluster may have been stopped for a week.
+/// The most by which the initial time of the deletion clock may be later than the last day with
+/// data. It allows for a cluster that was stopped for a week.
 const MAX_FIRST_LEAD: Millis = Millis::from_days(7);
 
 impl RaftGroups {

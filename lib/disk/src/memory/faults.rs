@@ -11,11 +11,11 @@ pub enum Operation {
     Append,
     Sync,
     Truncate,
-    /// Creating, renaming, removing or linking a name.
+    /// Creating, renaming, removing or linking a file or a folder.
     Name,
     SyncDir,
     Replace,
-    /// Writing a batch to families.
+    /// Writing a batch to column families.
     Write,
     Flush,
 }
@@ -26,9 +26,9 @@ pub struct Fault {
     pub on: Operation,
     /// Only operations on paths with this prefix fail.
     pub under: String,
-    /// The number of operations that still succeed first.
+    /// The number of matching operations that still succeed before the first one fails.
     pub after: u64,
-    /// The number of operations that fail after that.
+    /// The number of matching operations that fail once the first `after` have succeeded.
     pub times: u64,
     pub kind: ErrorKind,
 }

@@ -88,7 +88,8 @@ impl MemoryDisk {
         state.tables = tables;
     }
 
-    /// A handle for the restarted node.
+    /// Returns a new handle to the disk, for a node that restarts after a simulated crash. The
+    /// handles from before the crash no longer work.
     #[must_use]
     pub fn reopen(&self) -> Self {
         let incarnation = self.state.lock().incarnation;
@@ -153,8 +154,8 @@ impl MemoryDisk {
         answer
     }
 
-    /// Changes the state at once, unless the handle is fenced off. Guards call this when they are
-    /// dropped.
+    /// Runs `act` on the disk's state without yielding, unless this handle is from before a
+    /// simulated crash. Guards call this when they are dropped.
     fn release(&self, act: impl FnOnce(&mut DiskState)) {
         let mut state = self.state.lock();
         if state.incarnation == self.incarnation {

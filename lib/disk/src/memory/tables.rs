@@ -40,7 +40,7 @@ impl Tables {
         self.families.keys().copied()
     }
 
-    /// Adds rows that count as flushed.
+    /// Sets the rows of the column family `name`. They count as flushed, and so survive a crash.
     pub(super) fn fill(&mut self, name: Name, rows: Vec<KeyValue>) {
         let rows = rows.into_iter().map(|(key, value)| (key, vec![(0, Some(value))]));
         self.families.insert(name, rows.collect());

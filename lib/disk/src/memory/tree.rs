@@ -144,7 +144,7 @@ impl Tree {
         change
     }
 
-    /// Sets a name and makes it durable.
+    /// Makes the entry `name` of a folder point to `to`, and makes that change durable at once.
     pub(super) fn set_durably(&mut self, folder: &FolderRef, name: &str, to: Node) {
         let change = self.set(folder, name, Some(to), None);
         self.make_durable(folder, name, change.id);
@@ -162,8 +162,8 @@ impl Tree {
         }
     }
 
-    /// Makes the changes of one name up to the change `last` durable, with the changes that they
-    /// need.
+    /// Makes the pending changes of the folder's entry `name` durable, up to the change with the id
+    /// `last`, together with the changes on which they depend.
     fn make_durable(&mut self, folder: &FolderRef, name: &str, last: u64) {
         let (mine, rest) = std::mem::take(&mut self.pending).into_iter().partition(|change| {
             Arc::ptr_eq(&change.folder, folder) && change.name == name && change.id <= last

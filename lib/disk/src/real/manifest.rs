@@ -62,7 +62,8 @@ fn try_cut(dir: &str, full: &Path) -> io::Result<()> {
     file.sync_all()
 }
 
-/// The offset of the first record that was written only in part.
+/// The offset of the first record in the RocksDB MANIFEST `log` that a power failure has left
+/// partly written. It is `None` if there is none, or if the damage is of another kind.
 fn torn_from(log: &[u8]) -> Option<usize> {
     let mut at = 0;
     let mut record = 0;
@@ -96,7 +97,8 @@ fn has_gap(log: &[u8], record: usize) -> bool {
     zeros >= ZEROS || sectors.iter().any(|sector| sector.iter().all(|byte| *byte == 0))
 }
 
-/// The end of the fragment at `at`, if its checksum is valid.
+/// The offset at which the MANIFEST fragment (a record or a part of one) that begins at `at` ends,
+/// or `None` unless it is valid.
 fn valid_end(log: &[u8], at: usize) -> Option<usize> {
     let head = log.get(at..at + HEAD_BYTES)?;
     let end = at + HEAD_BYTES + usize::from(u16::from_le_bytes([head[4], head[5]]));

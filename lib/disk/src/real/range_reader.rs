@@ -23,8 +23,8 @@ const SEEK_BYTES: usize = 8 << 10;
 const STEP_BYTES: usize = 256;
 /// The number of consecutive deleted rows at which a read on the caller's thread gives up.
 const MAX_INLINE_DELETED_ROWS: u64 = 1024;
-/// The size in bytes to which the buffers grow that the copied rows share. A larger row gets a
-/// buffer of its own size.
+/// The maximum size in bytes of a buffer into which rows are copied. Many rows share one buffer,
+/// and later buffers are larger, up to this size. A larger row gets a buffer of its own size.
 const MAX_BUFFER_BYTES: usize = 128 << 10;
 
 /// How far a read may go for its rows: only to memory, or to the disk.
@@ -35,7 +35,7 @@ pub(super) enum Reach {
     Disk,
 }
 
-/// Why a range was not read.
+/// Why the read of a key range has stopped without its rows.
 pub(super) enum Stop {
     OutOfReach,
     OverBudget(String),
@@ -48,7 +48,7 @@ pub(super) struct RangeReader<'a> {
     check: CheckRead,
     /// A key for which a seek would leave the iterator where it is, if one is known.
     sought: Option<&'a [u8]>,
-    /// The unused part of the latest buffer.
+    /// The unused part of the buffer into which rows are being copied.
     buffer: BytesMut,
     copied_bytes: usize,
     work_bytes: usize,

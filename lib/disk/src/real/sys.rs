@@ -40,9 +40,10 @@ pub(super) fn set_max_open_files(db: &DB, files: i32) -> Result<(), String> {
     }
 }
 
-/// A snapshot together with its database.
+/// A RocksDB snapshot that keeps its database open, and so needs no lifetime.
 pub(super) struct OwnedSnapshot {
-    /// Declared first, and so dropped before the database that it borrows.
+    /// The RocksDB snapshot. It is declared first, so that it is dropped before the database that
+    /// it borrows.
     snapshot: Snapshot<'static>,
     db: Arc<DB>,
 }

@@ -36,13 +36,15 @@ pub trait Network: Send + Sync + 'static {
     /// Opens a TCP connection within a few seconds. The error says what to do.
     async fn connect_tcp(&self, address: &str) -> io::Result<Box<dyn ByteStream>>;
 
-    /// Opens a direct connection, if the address has a proxy. That may be one which intercepts TLS.
+    /// Opens a TCP connection that bypasses the proxy, as a fallback for a proxy that intercepts
+    /// TLS. Returns `None` if the address has no proxy, or the connection fails.
     async fn connect_around_proxy(&self, _address: &str) -> Option<Box<dyn ByteStream>> {
         None
     }
 }
 
-/// A core reaches the others from the port on which it serves them.
+/// The network of a core, which connects to the other cores from the QUIC endpoint on which it
+/// serves them.
 #[async_trait]
 impl Network for Endpoint {
     fn quic_endpoint(&self) -> io::Result<Endpoint> {

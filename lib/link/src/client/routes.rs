@@ -9,16 +9,17 @@ use tributary_runtime::Backoff;
 
 use crate::transport::Transport;
 
-/// How long a core is tried alone before the next one is tried too. A dead core costs only this
-/// time.
+/// How long an attempt to connect to one core runs before an attempt to the next core begins in
+/// parallel. A dead core delays the connection by only this time.
 const HEAD_START: Duration = Duration::from_millis(200);
-/// How long the first transport is tried alone.
+/// How long attempts to connect use only the first transport, usually QUIC, before the other one is
+/// tried in parallel.
 const FALLBACK_DELAY: Duration = Duration::from_secs(1);
 /// A connection that has lasted this long shows that its transport works.
 const PROVEN_AFTER: Duration = Duration::from_secs(60);
-/// The number of QUIC connections in a row that may fail before `PROVEN_AFTER`, until TCP is tried
-/// first. Some firewalls let a handshake pass, and drop what follows. Others let UDP pass only to a
-/// core that cannot serve.
+/// The number of consecutive QUIC connections that fail within `PROVEN_AFTER`, from which on TCP is
+/// tried first. Some firewalls let a handshake pass, and drop what follows. Others let UDP pass
+/// only to a core that cannot serve.
 const MAX_EARLY_FAILURES: u32 = 3;
 /// The backoff between two probes for a better route, while the link uses TCP. A probe that gets no
 /// response takes about 5 kB for each core.
@@ -28,9 +29,9 @@ const PROBE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::f
 /// for each connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Addresses {
-    /// The UDP ports of the link.
+    /// The `host:port` addresses at which the cores serve the link over QUIC (UDP).
     pub quic: Vec<String>,
-    /// The admin ports, which serve the link over TCP.
+    /// The `host:port` addresses of the cores' admin ports, which serve the link over TCP.
     pub tcp: Vec<String>,
 }
 
@@ -128,7 +129,8 @@ impl Routes {
         }
     }
 
-    /// Goes on to the next core, since a connection has failed or its core has pointed to the others.
+    /// Makes the next core the first one to try, after the connection on `route` has failed or its
+    /// core has redirected the client to the others. `lasted` is the age of that connection.
     pub(super) fn leave(&mut self, route: &Route, lasted: Duration) {
         match route.transport {
             _ if lasted >= PROVEN_AFTER => self.note_age(route, lasted),

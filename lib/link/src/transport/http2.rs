@@ -30,7 +30,7 @@ use super::{ByteCounts, ByteStream, Delivery, Metered, Receiver, Responder, Send
 use crate::budget::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use crate::identity::{EDGE_IDLE_TIMEOUT, EDGE_KEEP_ALIVE, MAX_REQUESTS};
 
-/// HTTP/2 demands a URL, which means nothing here.
+/// The URL of every request. HTTP/2 requires one, but the link does not use it.
 const URL: &str = "https://core.tributary/";
 /// How often the edge measures the round trip. That also shows the core that it is alive.
 const PING_EVERY: Duration = Duration::from_secs(30);

@@ -20,7 +20,7 @@ pub(crate) enum Receiver {
     Quic(quinn::RecvStream),
     Http2 {
         stream: h2::RecvStream,
-        /// The rest of the last frame.
+        /// The bytes of the last HTTP/2 data frame that have not been read yet.
         unread: Bytes,
         /// The bytes that were read from all streams of the connection.
         consumed: Arc<Counter>,
@@ -30,7 +30,7 @@ pub(crate) enum Receiver {
 /// Waits until the core has the whole request, and gives the stream of the response.
 pub(crate) type Delivery = BoxFuture<'static, io::Result<Receiver>>;
 
-/// The server's half of a stream for the response, before it has read the whole request.
+/// The server's handle for responding to a request, before it has read the whole request.
 pub(crate) enum Responder {
     Quic(quinn::SendStream),
     Http2(h2::server::SendResponse<Bytes>),
@@ -75,7 +75,8 @@ impl Sender {
         }
     }
 
-    /// Returns when the peer no longer waits for the rest.
+    /// Returns when the peer has cancelled the stream, and so no longer waits for the rest of its
+    /// data.
     pub(crate) async fn cancelled(&mut self) {
         match self {
             Sender::Quic(stream) => drop(stream.stopped().await),
@@ -83,7 +84,8 @@ impl Sender {
         }
     }
 
-    /// Waits until the peer has all of a finished stream, where the transport tells that.
+    /// Waits until the peer has received all data of a finished stream. Over HTTP/2, which does not
+    /// report that, it returns at once.
     pub(crate) async fn linger(self) {
         if let Sender::Quic(stream) = self {
             let _ = stream.stopped().await;

@@ -39,7 +39,8 @@ pub(crate) struct AuditSection {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditRecord {
-    /// A random id, by which an outcome finds its intent, and a repeated command its record.
+    /// The record's random id. By it, the outcome of an action replaces the record of its intent,
+    /// and a repeated command adds no second record.
     pub id: u64,
     pub time: Timestamp,
     pub actor: Actor,
@@ -67,9 +68,9 @@ impl AuditRecord {
         }
     }
 
-    /// The key of the share against which the record counts when a shared section is full. In the
-    /// section for deletes, each operator has a share of their own, since an operator may have
-    /// `delete` in only one tenant.
+    /// Whose share of its section this record counts against. A full section evicts from the share
+    /// with the most bytes. In the section for deletes, each operator has a share of their own,
+    /// since an operator may have `delete` in only one tenant.
     fn share(&self) -> (&AuditOwner, Option<&str>) {
         let owner = &self.actor.section;
         (owner, (*owner == AuditOwner::DeletesOfOperators).then_some(self.actor.name.as_str()))

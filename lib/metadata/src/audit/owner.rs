@@ -11,7 +11,8 @@ pub enum AuditOwner {
     DeletesOfOperators,
     Nodes,
     Tenant(Tenant),
-    /// The section that the tenants share which were deleted, or which only a proxy knows.
+    /// The section that is shared by the tenants that were deleted, and those that only a proxy
+    /// knows.
     OtherTenants,
 }
 

@@ -17,8 +17,8 @@ pub struct BatchDecoder {
 }
 
 impl BatchDecoder {
-    /// Decodes the shard's next batch. Fails if a reference has a sample on a day for which no
-    /// earlier batch had the labels.
+    /// Decodes the shard's next batch. Fails if a series that is named only by its id has a sample
+    /// on a day for which no earlier batch had its labels.
     pub fn decode(&mut self, batch: &[u8]) -> Result<DeltaSet, DecodeError> {
         let content = DeltaSet::decode_with(batch, |tenant, id, points| {
             let labels_on_day =

@@ -104,7 +104,8 @@ impl<'a> BatchWriter<'a> {
     }
 
     /// Writes the samples of the current tenant. The rows must be sorted by series, and within a
-    /// series by arrival. The labels of a series are left out if all its rows are known.
+    /// series by arrival. If all rows of a series have `is_known` set, it is written as a
+    /// reference: by its id, without its labels.
     pub fn add_series(&mut self, samples: &[&SampleRow<'_>]) {
         self.begin_layout(None);
         let mut points = Vec::new();

@@ -16,7 +16,8 @@ use crate::limits::Limit;
 use crate::sample::{Point, SeriesId};
 use crate::sample_value::SampleValue;
 
-/// The bytes with which a reference counts towards the limits of a batch, beside its samples.
+/// The size that a reference (a series that is named by its id, without labels) adds to a batch for
+/// its limits, not counting its samples.
 pub const REFERENCE_BYTES: usize = size_of::<SeriesId>();
 
 /// The last id and the last time of a list of references, from which the next ones are encoded.

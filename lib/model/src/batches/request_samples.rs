@@ -103,8 +103,9 @@ impl RequestSamplesBuilder {
         self.samples
     }
 
-    /// Adds the series whose labels are at the end, from `begin` on. A series without points is
-    /// left out.
+    /// Finishes the series whose encoded labels were just appended to the label buffer, from
+    /// `begin` on, and gives it the points `new`. If there are none, or `check` fails, the labels
+    /// are removed again.
     fn end_series<E>(
         &mut self,
         begin: usize,

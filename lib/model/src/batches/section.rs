@@ -23,13 +23,15 @@ use crate::tenant::Tenant;
 
 /// The first byte of an encoded set: the version of its format.
 pub(crate) const DELTA_SET_V1: u8 = 3;
-/// The first byte of a batch that has references.
+/// The first byte of a batch that has references: series that are named by their id, without
+/// labels.
 pub(crate) const WITH_REFERENCES: u8 = 4;
 /// The byte in front of a batch from which a core has removed rows. It needs format level 2.
 pub(crate) const FILTERED: u8 = 5;
 
-/// A section of a batch. Each section belongs to the tenant and the layout that were read last. A
-/// tenant occurs once for its part of the set, and once for its references.
+/// One element of an encoded batch, as it is read. A group or a series belongs to the tenant that
+/// was read last, and a group also to the last layout. A tenant can occur twice: for its groups and
+/// series with labels, and for its references, the series that are named only by id.
 #[derive(Debug)]
 pub enum Section<'a> {
     Tenant(Tenant),

@@ -70,12 +70,13 @@ impl NativeHistogram {
             || change.buckets().any(|bucket| bucket.count < 0.0)
     }
 
-    /// Whether both have the same buckets and numbers, of which a NaN equals a NaN.
+    /// Whether two histograms have the same buckets, counts and sum. A NaN equals a NaN here.
     pub fn has_same_values(&self, other: &NativeHistogram) -> bool {
         self.is_close_to(other, |a, b| a == b || (a.is_nan() && b.is_nan()))
     }
 
-    /// Whether both have the same buckets, and all pairs of their numbers pass `is_close`.
+    /// Whether two histograms have the same buckets, and `is_close` accepts their sums and each
+    /// pair of corresponding counts.
     pub fn is_close_to(
         &self,
         other: &NativeHistogram,

@@ -13,11 +13,13 @@ const COUNT: u32 = 2;
 const SUM: u32 = 3;
 const ZERO_THRESHOLD: u32 = 4;
 const ZERO_COUNT: u32 = 5;
-/// The key of the positive bucket with the index zero.
+/// The field key of the positive bucket with index 0. That of any other positive bucket is this
+/// plus its index.
 const POSITIVE: u32 = 8 + MAX_INDEX as u32;
-/// The key of the negative bucket with the index zero.
+/// The field key of the negative bucket with index 0. That of any other negative bucket is this
+/// plus its index.
 const NEGATIVE: u32 = POSITIVE + 2 * MAX_INDEX as u32 + 1;
-/// The key of the first custom bound.
+/// The field key of a histogram's first custom bucket bound.
 const CUSTOM_BOUNDS: u32 = NEGATIVE + MAX_INDEX as u32 + 1;
 
 /// The marker that is encoded in place of a whole number when the eight bytes of a float follow.

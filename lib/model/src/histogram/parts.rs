@@ -10,7 +10,8 @@ use super::{MAX_INDEX, MAX_SCHEMA, MIN_SCHEMA, NativeHistogram};
 #[derive(Clone, Debug, PartialEq)]
 pub enum HistogramPart {
     Total(f64),
-    /// The buckets that are not empty, each as its index from -128 to 127 and its count.
+    /// A page: 256 neighbouring buckets of one sign and one schema. It lists those that are not
+    /// empty, each as its index in the page, from -128 to 127, and its count.
     Page(Vec<(i32, f64)>),
 }
 
@@ -18,7 +19,8 @@ const SUM: &str = "sum";
 /// The name of the part in which negative sums add up. It is separate, since a counter cannot fall.
 const NEGATIVE_SUM: &str = "-sum";
 const ZERO: &str = "zero";
-/// The finest schema of parts. It is that of the span metrics, and bounds the number of buckets.
+/// The highest resolution (schema) that an exponential histogram keeps when it is split into parts.
+/// It is that of the span metrics, and bounds the number of buckets.
 const PART_SCHEMA: i32 = 3;
 const PAGE_BUCKETS: i32 = 256;
 
@@ -69,8 +71,8 @@ impl NativeHistogram {
         names
     }
 
-    /// Whether these are all parts of their histogram: its buckets account for its count, and it
-    /// has the sums that such buckets can have.
+    /// Whether `parts` make a complete histogram: the buckets add up to the count, the sum is
+    /// present, and so is the negative sum if there are negative buckets.
     pub fn are_all_parts(parts: &[(&str, HistogramPart)]) -> bool {
         let mut uncounted = 0.0;
         for (name, part) in parts {
@@ -146,7 +148,7 @@ fn page_name(sign: char, schema: i32, page: i32) -> String {
     format!("{sign}{schema}/{page}")
 }
 
-/// The schema and the number in the name of a page.
+/// Parses the name of a page, such as `+3/0`, into its schema and its page number.
 fn parse_page(name: &str) -> Option<(i32, i32)> {
     let (schema, page) = name.strip_prefix(['+', '-'])?.split_once('/')?;
     let schema = schema.parse().ok()?;

@@ -27,7 +27,8 @@ impl Amount {
         Some(Amount(Self::from_whole(number as u64).0 + u128::from(fraction)))
     }
 
-    /// Converts a sum of amounts times their weights. Whole numbers up to 2^53 stay exact.
+    /// Converts the `sum` of a delta, which adds up amounts times their weights, to a plain number.
+    /// Whole numbers up to 2^53 stay exact.
     pub fn total(sum: u128) -> f64 {
         // A division of floats would round twice. The shift keeps the digits of the fraction.
         let shift = (sum | 1).leading_zeros();

@@ -24,8 +24,8 @@ pub struct Delta {
     pub buckets: Vec<(u16, u64)>,
 }
 
-/// The number of spans in a bucket from which its encoding has a second integer. Smaller numbers
-/// share one integer with the bucket's position.
+/// In an encoded delta, a bucket with at least this many spans takes a second integer. Smaller
+/// counts share one integer with the bucket's position.
 const MAX_INLINE_SPANS: u64 = 4;
 const TOO_LARGE: DecodeError = DecodeError::Bad("delta: a number is too large");
 

@@ -19,8 +19,8 @@ pub enum Family {
     /// Client, producer and consumer spans, with the fields of their span metrics and the [`PEER`]
     /// at their other end.
     Dependencies,
-    /// The number of server spans that have a parent, by service. Its exemplars tell which service
-    /// has an address.
+    /// The number of server spans that have a parent, by service. Their exemplars are matched with
+    /// those of the callers, which tells which service is behind an address.
     Inbound,
     /// The sum of a numeric attribute by service and labels of its own. It has a name, such as
     /// `input_tokens`, and no buckets.
@@ -33,8 +33,9 @@ pub enum Family {
     Services,
     /// The aggregates of `Dependencies`, which also keep the peer. No metric name selects them.
     Peers,
-    /// A time of calls to language models, each call once. These groups are encoded as those of a
-    /// sum with a reserved name, which release 0.1.0 can journal and store (decision 0123).
+    /// The duration or another `ModelTime` of calls to language models. Each call counts once,
+    /// however many spans describe it. These groups are encoded as those of a sum with a reserved
+    /// name, which release 0.1.0 can journal and store (decision 0123).
     Model(ModelTime),
 }
 
@@ -142,7 +143,8 @@ const PEERS: u8 = 7;
 
 impl Family {
     pub const MAX_NAME_BYTES: usize = 64;
-    /// All families of spans that have metrics, but for the sums, whose names tenants choose.
+    /// All families that are counted from spans and have metric names, except the attribute sums,
+    /// whose names tenants choose.
     pub const BUILT_IN: [Family; 7] = [
         Family::Spans,
         Family::Instances,
@@ -175,7 +177,7 @@ impl Family {
         Some(Family::Sum(name.into()))
     }
 
-    /// The metrics that are listed for the family's groups.
+    /// The metrics of this family that appear in lists of metric names.
     pub fn metrics(&self) -> &'static [Metric] {
         match self {
             Family::Spans

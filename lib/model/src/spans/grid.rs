@@ -8,13 +8,13 @@ use crate::histogram::NativeHistogram;
 
 /// The number of buckets until the bound has doubled.
 const BUCKETS_PER_DOUBLING: usize = 8;
-/// The first and the last bound, as powers of two in seconds.
+/// The lowest bound of the grid is 2^`FIRST_POWER` seconds, and the highest 2^`LAST_POWER`.
 const FIRST_POWER: i32 = -20;
 const LAST_POWER: i32 = 17;
 const LEN: usize = (LAST_POWER - FIRST_POWER) as usize * BUCKETS_PER_DOUBLING + 1;
 
-/// The inclusive upper bounds in nanoseconds, rounded down. They are computed with integers, so
-/// that all machines get the same ones.
+/// The inclusive upper bounds of the grid's buckets in nanoseconds, rounded down. They are computed
+/// with integers, so that all machines get the same ones.
 pub const GRID_NS: [u64; LEN] = {
     const FRACTION_BITS: i32 = 60;
     let one = 1u128 << FRACTION_BITS;
@@ -32,9 +32,9 @@ pub const GRID_NS: [u64; LEN] = {
 };
 
 impl NativeHistogram {
-    /// The histogram of durations in seconds that has these counts, each with the number of the
-    /// grid's bounds below its bucket. The numbers have to ascend. The first bucket of the grid is
-    /// the zero bucket.
+    /// Builds a native histogram of durations in seconds from counts in the grid's buckets. Each
+    /// count comes with the position of its bucket, which is the number of the grid's bounds below
+    /// it. The positions have to ascend, and position 0 becomes the zero bucket.
     pub fn from_grid(counts: impl Iterator<Item = (usize, f64)>, sum: f64) -> Self {
         let schema = BUCKETS_PER_DOUBLING.ilog2() as i32;
         let zero_threshold = 2f64.powi(FIRST_POWER);

@@ -75,14 +75,15 @@ pub enum StatusCode {
 
 /// The version of the group encoding: the first byte that is hashed.
 const GROUP_V1: u8 = 4;
-/// The number of bits of an id below its family.
+/// The number of bits of a group id below its highest 8, which hold the metric family.
 const BELOW_FAMILY: u32 = 120;
-/// The number of bits of an id below the hash of its service.
+/// The number of bits of a group id below the 24 that hold the hash of the service.
 const BELOW_SERVICE: u32 = 96;
-/// The number of bits of an id below its placement.
+/// The number of bits of a group id below its placement, the 16 bits that choose the shard.
 const BELOW_PLACEMENT: u32 = 80;
-/// The number of bits below the two highest of the placement. Only these two differ between the
-/// label sets of a service.
+/// The number of bits of a group id below the two highest bits of its placement. Of the placement,
+/// only these two differ between the label sets of a service, which therefore lie in at most four
+/// shards.
 const BELOW_SPREAD: u32 = 94;
 
 impl Group {

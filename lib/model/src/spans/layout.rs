@@ -25,9 +25,11 @@ pub struct Layout {
     window_width: Millis,
     /// The configured bounds, ascending. They are inclusive.
     bounds_ns: Arc<[u64]>,
-    /// The configured bounds that are not on the grid.
+    /// The configured bucket bounds that are not among those of the standard grid (eight for each
+    /// doubling). Each of them divides a bucket of the grid into two fine buckets.
     dividing_ns: Vec<u64>,
-    /// The fine buckets. They are computed at their first use, since each batch contains a layout.
+    /// The tables of the fine buckets. They are computed lazily, since a layout is decoded from
+    /// every batch.
     fine: OnceLock<Arc<FineBuckets>>,
 }
 
@@ -66,7 +68,7 @@ impl Layout {
         self.window_width
     }
 
-    /// The configured bounds.
+    /// The configured bucket bounds in nanoseconds: the `le` values of the classic histogram.
     pub fn bounds_ns(&self) -> &[u64] {
         &self.bounds_ns
     }
@@ -101,8 +103,9 @@ impl Layout {
         (grid::bounds_below(duration_ns) + dividing) as u16
     }
 
-    /// The fine bucket that stores the bucket with this index in a
-    /// [page](crate::HistogramPart::Page). The grid gives it the same index when it is read.
+    /// Returns the fine bucket that stores the bucket `index` of a
+    /// [page](crate::HistogramPart::Page) of an exponential histogram. When the fine bucket is read
+    /// as a native histogram, it gets that index again.
     pub fn bucket_of_page(&self, index: i32) -> u16 {
         self.bucket(grid::bound_ns(index))
     }

@@ -34,8 +34,9 @@ impl<'a> LimitedLabel<'a> {
         !matches!(self.0, INSTANCE | PEER | "host.name")
     }
 
-    /// Chooses the labels that a service beyond its share loses, by their numbers of values: the
-    /// largest, and those that are at least half as large. The labels of aggregates stay.
+    /// Chooses the labels to remove from the new groups of a service that exceeds its share of
+    /// groups: the label with the most values, and all that have at least half as many. Labels that
+    /// aggregates keep are never chosen.
     pub fn largest(values: impl Iterator<Item = (Self, usize)> + Clone) -> Vec<Self> {
         let values = values.filter(|(label, _)| !label.is_kept_by_aggregates());
         let most = values.clone().map(|(_, values)| values).max().unwrap_or(0);

@@ -17,7 +17,7 @@ pub enum TokenKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CostMetric {
     Dollars,
-    /// The tokens that are missing in the dollars, because they have no price.
+    /// The number of tokens that the cost in dollars leaves out, because they have no price.
     UnpricedTokens,
 }
 

@@ -199,8 +199,8 @@ impl Naming {
         label.starts_with(EXPORTED_PREFIX)
     }
 
-    /// The label without the prefixes that conflicts add. Fields can only conflict if their labels
-    /// are equal in this form.
+    /// Strips from a label the `exported_` prefixes that name conflicts add. Two fields can only
+    /// conflict if their labels are equal in this form.
     pub fn unexported_label(label: &str) -> &str {
         label.trim_start_matches(EXPORTED_PREFIX)
     }
@@ -346,7 +346,8 @@ fn label_name(attribute: &str) -> String {
     name
 }
 
-/// The character that stands in a label name for one of an attribute's name.
+/// Maps a character of an attribute's name to that of its label name: anything but an ASCII letter
+/// or digit becomes `_`.
 pub(crate) fn label_char(c: char) -> char {
     if c.is_ascii_alphanumeric() { c } else { '_' }
 }

@@ -41,7 +41,7 @@ pub struct ModelPrice {
 /// Equality is total, since the check of a tenant's file refuses NaN.
 impl Eq for ModelPrice {}
 
-/// The entries that apply to the calls of one model, the oldest first.
+/// The entries of a price list that apply to one model, the oldest first.
 #[derive(Clone, Debug, Default)]
 pub struct Prices<'a>(Vec<&'a ModelPrice>);
 

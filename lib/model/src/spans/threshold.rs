@@ -7,7 +7,8 @@
 
 use std::fmt;
 
-/// The number of hexadecimal digits of a whole threshold, and of a randomness.
+/// The number of hexadecimal digits of a 56-bit sampling threshold with its trailing zeros, and of
+/// a trace's randomness.
 const DIGITS: usize = 14;
 const RANGE: u64 = 1 << (4 * DIGITS);
 
@@ -33,7 +34,8 @@ impl Threshold {
         Threshold(RANGE - (kept + unit / 2) / unit * unit)
     }
 
-    /// Reads 1 to 14 hexadecimal digits, which lack their trailing zeros.
+    /// Parses a threshold of 1 to 14 hexadecimal digits. Trailing zeros may be omitted: `e666`
+    /// means `e6660000000000`.
     pub fn parse(digits: &[u8]) -> Option<Self> {
         if digits.is_empty() {
             return None;
@@ -101,7 +103,7 @@ impl<'a> TraceState<'a> {
         self.0.split(|byte| *byte == b',').map(<[u8]>::trim_ascii)
     }
 
-    /// The values in OpenTelemetry's member.
+    /// The entries of the trace state's member `ot=`, which semicolons separate, such as `th:e666`.
     fn own_values(self) -> impl Iterator<Item = &'a [u8]> {
         let member = self.members().find_map(|member| member.strip_prefix(b"ot="));
         member.unwrap_or_default().split(|byte| *byte == b';')

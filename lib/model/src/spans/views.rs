@@ -15,12 +15,15 @@ use crate::text::rfc3339;
 const MILLISECONDS: u64 = 1_000_000;
 const SECONDS: u64 = 1_000_000_000;
 
-/// The namespaces that answer for every tenant. No application has metrics in them.
+/// The metric name prefixes under which every tenant can query its span metrics. No application has
+/// metrics of its own under them.
 const NAMESPACES: [&str; 3] = ["traces_span_metrics", TEMPO, "llm_traces_span_metrics"];
 const TEMPO: &str = "traces_spanmetrics";
-/// The names that the counter has had in a namespace, with the suffix added once, never or twice.
+/// The names under which the counter of calls can be queried after a namespace: with the suffix
+/// `_total` added once, never or twice.
 const COUNTERS: [&str; 3] = ["calls_total", "calls", "calls_total_total"];
-/// The names that the histogram has had in a namespace, with their units.
+/// The names under which the latency histogram can be queried after a namespace, each with its unit
+/// in nanoseconds.
 const HISTOGRAMS: [(&str, u64); 7] = [
     ("duration_milliseconds", MILLISECONDS),
     ("duration_seconds", SECONDS),
@@ -30,7 +33,8 @@ const HISTOGRAMS: [(&str, u64); 7] = [
     ("latency_milliseconds", MILLISECONDS),
     ("latency_seconds", SECONDS),
 ];
-/// The histograms of the values of `span_metric_names`.
+/// The values of the setting `span_metric_names`, each with the name that it gives the latency
+/// histogram.
 const SCHEMES: [(&str, &str); 3] = [
     ("tributary", "llm_traces_span_metrics_latency"),
     ("otel", "traces_span_metrics_duration_milliseconds"),
@@ -98,7 +102,8 @@ impl MetricNames {
         self.views_in(|_| true).map(|(naming, _)| naming)
     }
 
-    /// The view that an entry of `listed` stands for.
+    /// Returns the naming for an entry of `listed`: a value of `span_metric_names`, such as `otel`,
+    /// or the name of a latency histogram. `None` if it is neither.
     pub fn listed_naming(&self, entry: &str) -> Option<Naming> {
         let scheme = SCHEMES.into_iter().find(|(scheme, _)| *scheme == entry);
         let buckets = format!("{}_bucket", scheme.map_or(entry, |(_, histogram)| histogram));

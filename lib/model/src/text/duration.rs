@@ -117,7 +117,8 @@ impl serde::Serialize for Duration {
     }
 }
 
-/// Days are the largest unit. Below a minute there is only one unit, as in `1400ms`.
+/// Writes the duration as in `1h30m`, with days as the largest unit. Below a minute there is only
+/// one unit, as in `1400ms`.
 impl fmt::Display for Duration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rest_ns = self.as_ns();

@@ -102,7 +102,8 @@ impl<K: Ord + Clone, W> Ledger<K, W> {
         self.metrics.waiting.sub(withdrawn as u64);
     }
 
-    /// Takes the amount of the request that comes next, and returns that request if it fits.
+    /// Serves the next waiting request if its amount is free: charges that amount to its tenant,
+    /// and returns both.
     pub(super) fn serve_next(&mut self) -> Option<(K, Request<W>)> {
         if self.free < self.least_amount {
             return None;
@@ -176,7 +177,8 @@ impl<K: Ord + Clone, W> Ledger<K, W> {
 }
 
 impl<K, W> Drop for Ledger<K, W> {
-    /// Permits keep their budget alive, so all of its capacity is free by now.
+    /// Subtracts this budget's capacity from the metrics. Permits keep their budget alive, so all
+    /// of its capacity is free by now.
     fn drop(&mut self) {
         self.metrics.capacity.sub(self.free as u64);
     }

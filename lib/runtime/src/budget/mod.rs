@@ -214,8 +214,8 @@ impl<K: Ord + Clone> Permit<K> {
         self.budget.ledger().has_waiting_besides(&self.tenant)
     }
 
-    /// Lets waiting tenants go first, and takes the same amount again ahead of this tenant's other
-    /// requests.
+    /// Yields this permit to the tenants that are waiting, and then acquires the same amount again,
+    /// ahead of this tenant's other requests.
     pub async fn pass(self) -> Self {
         let next = self.budget.enqueue(&self.tenant, self.share, self.amount, Position::First);
         drop(self);

@@ -19,7 +19,8 @@ pub fn fits_share(held: u64, free: u64) -> bool {
 }
 
 impl Share {
-    /// Whether a tenant that has `held` may take `more` out of `free`, for a permit that has `own`.
+    /// Whether this share lets a tenant take `more` of a budget that has `free` left. The tenant
+    /// holds `held` in total, of which `own` is in the permit that would grow.
     pub(super) fn allows(self, held: usize, own: usize, more: usize, free: usize) -> bool {
         let is_only_permit = held == own;
         let total = held.saturating_add(more);

@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use super::column::Column;
 use crate::tokens::{Token, TokenKind, WILDCARD, tokens};
 
-/// The maximum number of table cells that one clustering reads. It ends early at this limit.
+/// A limit on the work of one clustering: the number of span name tokens that it reads, summed over
+/// all its passes. It ends early at this limit.
 const MAX_CELLS: usize = 30_000_000;
 /// The minimum number of spans that a cluster needs to become a template.
 const MIN_SPANS_OF_LITERAL: u64 = 5;
@@ -17,13 +18,14 @@ const MIN_SPANS_OF_LITERAL: u64 = 5;
 struct Row<'a> {
     name: &'a str,
     spans: u64,
-    /// The number of the text of each token.
+    /// The name's tokens, each as a number that stands for its text.
     texts: Vec<u32>,
 }
 
 struct Table<'a> {
     rows: Vec<Row<'a>>,
-    /// The positions that were parameters in a table from which this one was divided.
+    /// The token positions that are suspected to be parameters, because they were parameters in a
+    /// larger table from which this one was split.
     suspected: BTreeSet<usize>,
     is_outlier: bool,
 }
@@ -33,11 +35,13 @@ pub(super) struct Cluster {
     pub(super) word_wildcards: u64,
     /// True if the cluster has a parameter, and is not a single name.
     pub(super) has_parameter: bool,
-    /// True if one of the cluster's words has stood out among the values of a parameter.
+    /// True if the cluster was split off because one of its words is too frequent to be a value of
+    /// a parameter, as `me` is in `/users/me`.
     pub(super) is_outlier: bool,
 }
 
-/// Returns the clusters by the texts of their templates.
+/// Groups span names, each given with its number of spans, into clusters that one template can
+/// stand for. Returns the clusters by the texts of these templates.
 pub(super) fn clusters<'a>(
     names: impl Iterator<Item = (&'a str, u32)>,
 ) -> BTreeMap<String, Cluster> {
@@ -122,7 +126,8 @@ impl<'a> Table<'a> {
     }
 }
 
-/// The position and the outliers of the last parameter that has any.
+/// Finds the last parameter that has outliers: words that are too frequent to be its values.
+/// Returns its position and these words.
 fn last_outliers(parameters: &[Column]) -> Option<(usize, BTreeSet<u32>)> {
     parameters
         .iter()

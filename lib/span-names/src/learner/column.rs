@@ -4,30 +4,31 @@ use std::cmp::Reverse;
 
 use crate::tokens::TokenKind;
 
-/// The number of different ids from which a position is a parameter. Status codes and versions are
-/// fewer.
+/// The number of different ids that span names must have at one position for it to be a parameter,
+/// which gets a wildcard in the template. Status codes and versions have fewer values.
 const MIN_IDS: usize = 20;
-/// The number of different words that must have been seen at a position for it to be a parameter.
+/// The number of different words that must have been seen at one position of span names for it to
+/// be a parameter.
 const MIN_WORDS: usize = 50;
-/// The number of different words that must be estimated to exist at a position for it to be a
-/// parameter. An API can have a hundred resources under one path.
+/// The number of different words, including the estimated unseen ones, that a position of span
+/// names must have to be a parameter. An API can have a hundred resources under one path.
 const MIN_ESTIMATED_WORDS: usize = 250;
-/// The number of different values that must have been seen at a position at which similar names
-/// have a parameter.
+/// The number of different values that must have been seen at a suspected parameter to confirm it.
+/// A position is suspected if similar span names have a parameter there.
 const MIN_SUSPECTED_VALUES: usize = 12;
-/// The number of different words that must be estimated to exist at such a suspected parameter.
+/// Replaces `MIN_ESTIMATED_WORDS` at a position where similar span names have a parameter.
 const MIN_ESTIMATED_SUSPECTED_WORDS: usize = 100;
-/// The minimum number of spans for each value that was seen only once, at which the values of a
-/// position are taken as literals.
+/// The values at a position of span names are taken as a fixed set of literals once there are at
+/// least this many spans for each value that was seen only once.
 const SPANS_PER_NEW_LITERAL: u64 = 10;
-/// The rank at which the tail of a column begins. A word that has more spans than the whole tail is
-/// a literal.
+/// The tail of a column is all its words except this many most frequent ones. A word that has more
+/// spans than the whole tail is a literal, and no value of a parameter.
 const TAIL_RANK: usize = 32;
-/// The factor by which a drop in frequency must be steeper than Zipf's law for the words above it
-/// to be literals.
+/// If the frequency drops from one word to the next by this factor more than Zipf's law predicts,
+/// the words before the drop are literals, and no values of a parameter.
 const STEEP_DROP: f64 = 1.5;
-/// The number of standard deviations of the sampling by which frequencies are raised before they
-/// are compared.
+/// The margin for sampling noise in the search for outliers: the span counts of the rarer words are
+/// raised by this many standard deviations before a word is compared with them.
 const DEVIATIONS: f64 = 2.0;
 
 pub(super) struct Column {
@@ -62,7 +63,8 @@ impl Column {
         self.len() >= seen && self.estimated_len() >= estimated
     }
 
-    /// Whether the next span is unlikely to bring a new value, by the estimate of Good and Turing.
+    /// Whether the sample has seen nearly all values of this position: by the Good-Turing estimate,
+    /// the next span is unlikely to bring a new one.
     pub(super) fn has_settled(&self) -> bool {
         let spans: u64 = self.values.iter().map(|(_, spans)| spans).sum();
         SPANS_PER_NEW_LITERAL * self.seen_times(1) as u64 <= spans
@@ -83,7 +85,8 @@ impl Column {
         self.values[..outliers].iter().map(|(value, _)| *value)
     }
 
-    /// The estimator Chao1 for the number of values, including those that the sample lacks.
+    /// Estimates the number of different values at this position, including those that the sample
+    /// lacks, with the Chao1 estimator.
     fn estimated_len(&self) -> usize {
         let once = self.seen_times(1);
         self.len() + once * once.saturating_sub(1) / (2 * (self.seen_times(2) + 1))

@@ -9,10 +9,12 @@ use crate::matcher::TemplateMatcher;
 use crate::templates::{ServiceTemplates, Template, TemplateChanges, TemplateState};
 use crate::tokens::{TokenKind, WILDCARD, tokens};
 
-/// The templates that a sample suggests, before the names in use are considered.
+/// The templates that a sample of a service's span names suggests. The names on which dashboards
+/// and rules depend are not considered yet.
 #[derive(Debug, Default)]
 pub struct Proposal {
-    /// The `word_wildcards` of the templates that are new, or that match more than before.
+    /// The templates that are new, or that match more than before: the `word_wildcards` of each, by
+    /// its text.
     new: BTreeMap<String, u64>,
     /// The learned templates that have turned out to be special cases of new ones.
     superseded: BTreeSet<String>,
@@ -25,7 +27,8 @@ pub struct NamesInUse {
     pub in_rules: BTreeSet<String>,
     /// The names that were already frequent some time ago.
     pub established: BTreeSet<String>,
-    /// True if the learned templates do not apply yet, so that the names which they match go on.
+    /// True if the learned templates are only proposed and do not apply yet, so that the spans
+    /// which they match still keep their own names.
     pub is_only_proposed: bool,
 }
 
@@ -74,8 +77,9 @@ impl Proposal {
         self.new.is_empty()
     }
 
-    /// Turns the proposal into changes of the templates that add at most `free_bytes`. If the names
-    /// in use do not fit, they add no template.
+    /// Turns the proposal into changes of the service's templates that add at most `free_bytes`.
+    /// The span names in use are protected first, by marking them as kept. If those do not fit, no
+    /// template is added.
     pub fn into_changes(
         mut self,
         known: &ServiceTemplates,
@@ -148,8 +152,9 @@ fn matcher_of(templates: &BTreeMap<String, u64>) -> TemplateMatcher {
     matcher
 }
 
-/// Whether a special case of a template only has a frequent value of one of its parameters. That is
-/// so if the value is an id, or if the same words follow it, as in `/users/alice/orders`.
+/// Whether the template `special` is only `general` with a frequent value in place of a parameter,
+/// and so is not needed. That is so if the value is an id, or if both have the same word after it,
+/// as `/users/alice/orders` and `/users/*/orders` do.
 fn is_frequent_value(special: &str, general: &str) -> bool {
     let pairs = tokens(special).into_iter().zip(tokens(general));
     pairs.skip_while(|(special, general)| special == general).any(|(special, general)| {

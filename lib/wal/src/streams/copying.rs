@@ -22,11 +22,13 @@ use super::reader::RecordRead;
 use super::state::StreamsState;
 use super::{Index, Options, Position, StreamId};
 
-/// The size of the copies in one batch, in bytes. The last record may exceed it.
+/// The most bytes of live records that one batch copies forward, so that appends are not delayed
+/// for long. The last record may exceed it.
 const BATCH_COPY_BYTES: u64 = 512 << 10;
-/// The maximum number of indexes that are checked for one batch. Most of them may be dead.
+/// The maximum number of record indexes that one batch checks in search of live records to copy
+/// forward. Most of them may be dead.
 const BATCH_SCAN_INDEXES: u64 = 16 << 10;
-/// The number of indexes that are checked at a time.
+/// The number of record indexes that the search for live records takes from a segment at a time.
 const SCAN_INDEXES: u64 = 256;
 
 /// Records to be copied in one batch. If the batch fails, `give_back` returns them to their

@@ -7,7 +7,8 @@ use tributary_runtime::{Budget, NamedBudget, Permit};
 use super::staging::RECORD_BYTES;
 use super::{Index, MetadataKey, Result, StreamError, StreamId, StreamOp, StreamReader};
 
-/// The size that an operation adds to the queue, besides its records.
+/// The bytes that each operation counts against the limit of the queue, besides those of its
+/// records.
 const OP_BYTES: usize = 256;
 
 #[derive(Clone)]
@@ -40,7 +41,8 @@ fn op_bytes(op: &StreamOp) -> usize {
     OP_BYTES + RECORD_BYTES * op.records() + op.payload_bytes()
 }
 
-/// A pending operation, whose position in the order is fixed.
+/// The pending result of an operation that is in the log's queue. Its order relative to other
+/// operations is already fixed.
 #[must_use = "an operation is not durable before it is acked"]
 pub struct Ack(oneshot::Receiver<Result<()>>);
 

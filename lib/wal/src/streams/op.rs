@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::{Index, MetadataKey, StreamId};
 
-/// The maximum size of a metadata value in bytes. Each table contains all metadata.
+/// The maximum size of a stream's metadata value in bytes. It is small because each segment begins
+/// with a table that repeats the metadata of all streams.
 pub const MAX_METADATA_BYTES: usize = 4 << 10;
 
 /// An operation on one stream. It is durable once it succeeds. An operation that changes nothing

@@ -6,13 +6,16 @@ use super::{Result, StreamError};
 const MAX_SEGMENT_BYTES: u64 = 1 << 30;
 /// The minimum number of segments in a log, so that at most a quarter of it is reserved.
 pub const MIN_SEGMENTS: u64 = 24;
-/// The number of segments that are reserved, and so not available to appends.
+/// The number of segments of the log's maximum size that appends may not use. They are reserved for
+/// other operations, such as purges, and for copying live records forward.
 const RESERVED_SEGMENTS: u64 = 6;
-/// The number of reserved segments that only copying may use. This covers the tables and the
-/// longest segment, which its last append may have made twice as long as intended.
+/// The number of reserved segments that may only be used to copy live records forward. They hold
+/// the tables of streams and the longest segment, which its last append may have made twice as long
+/// as intended.
 const COPYING_SEGMENTS: u64 = 3;
 
-/// The maximum size of a table in bytes. A table is one record.
+/// The maximum size in bytes of the table of streams that begins each segment. It has to fit into
+/// one record.
 const MAX_TABLE_BYTES: usize = crate::MAX_RECORD_BYTES / 2;
 
 #[derive(Clone, Copy, Debug)]

@@ -187,7 +187,8 @@ pub(super) async fn fetch(mut reads: &[RecordRead]) -> tributary_disk::Result<Ve
     Ok(found)
 }
 
-/// The number of records, from the first on, that can be read together.
+/// The number of records at the start of `reads` that are close enough in one file to be fetched
+/// with a single read.
 fn together(reads: &[RecordRead]) -> usize {
     let begin = u64::from(reads[0].location.at);
     let is_near = |before: &RecordRead, next: &RecordRead| {

@@ -49,7 +49,7 @@ struct Replay {
     first: Position,
     /// All records below this position were applied.
     applied_below: Position,
-    /// The position of the previous batch's end, even if that record is lost.
+    /// The position of the `BatchEnd` record of the previous batch, even if that record is lost.
     previous_end: Option<Position>,
     /// The records that were read but not applied yet.
     batch: Vec<(Item, RecordLocation)>,
@@ -108,8 +108,8 @@ impl Replay {
         (self.state, pending)
     }
 
-    /// Applies all records below `until`: those that were read, and the lost ones as far as the
-    /// batch's end lists them.
+    /// Applies all records below the position `until` to the state: those that were read, and the
+    /// lost ones as far as the batch's last record, `end`, lists them.
     fn apply_below(&mut self, until: Position, end: &BatchEnd) {
         for (item, location) in std::mem::take(&mut self.batch) {
             self.lost(self.applied_below..location.position, end);
@@ -146,8 +146,8 @@ impl Replay {
         }
     }
 
-    /// Applies the effect of some lost records of a range, the first of which was at `position`.
-    /// `records` are their offsets within the range.
+    /// Applies the effect of lost records, as far as `range` from the `BatchEnd` record describes
+    /// them. `records` are their offsets within the range, and the first of them was at `position`.
     fn lost_in_range(&mut self, range: &RecordRange, records: Range<u64>, position: Position) {
         let state = &mut self.state;
         let stream = range.stream;

@@ -9,14 +9,15 @@ use super::{Index, Position, StreamId};
 use crate::segment::Segment;
 use tributary_disk::File;
 
-/// The number of tables to keep. Recovery needs one, and another in case that one is damaged.
+/// The number of tables of streams that the log always keeps. Each segment begins with such a
+/// table. Recovery needs one, and another in case that one is damaged.
 const TABLES: usize = 2;
 
 pub(super) struct SegmentUsage {
     pub(super) first: Position,
     pub(super) file: Arc<dyn File>,
     pub(super) bytes: u64,
-    /// Whether the segment's table is readable.
+    /// Whether the table of streams at the beginning of the segment is readable.
     has_table: bool,
     live_records: u64,
     pub(super) live_bytes: u64,
@@ -160,7 +161,8 @@ impl Segments {
         self.usage_mut(first).filter(|segment| segment.first == first)
     }
 
-    /// The number of segments before the oldest table to keep. Only these can be removed.
+    /// The number of segments that may be removed once their records are dead: those before the
+    /// oldest table of streams that has to be kept. It is `None` if there are none.
     fn last_removable(&self) -> Option<usize> {
         let tables = self.0.iter().enumerate().rev().filter(|(_, segment)| segment.has_table);
         tables.map(|(at, _)| at).nth(TABLES - 1).filter(|at| *at > 0)

@@ -15,12 +15,13 @@ use tributary_disk::Files;
 
 /// The maximum number of operations in a batch.
 const BATCH_OPS: usize = 4096;
-/// The size of a batch in bytes: it ends with the operation that reaches this size, or the size of
-/// a segment.
+/// The size limit of a batch in bytes, unless a segment is smaller. A batch ends with the operation
+/// that reaches the limit.
 const BATCH_BYTES: usize = 8 << 20;
-/// The number of waiting lazy operations at which they are written with a sync of their own.
+/// The number of waiting lazy operations at which they are written with a sync of their own. Below
+/// it, they wait to share the sync of another operation.
 const LAZY_OPS: usize = 1024;
-/// The backoff after a failed copy, while there are no operations.
+/// The backoff after live records could not be copied forward while the log was idle.
 const COPY_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 pub struct StreamsService {
@@ -30,7 +31,7 @@ pub struct StreamsService {
     batch_bytes: usize,
     /// Operations that were taken from the queue but not written yet, in order.
     waiting: Vec<StreamRequest>,
-    /// The earliest time for the next copy.
+    /// The earliest time at which an idle log tries again to copy live records forward.
     next_copy: Instant,
     write_seconds: Arc<Histogram>,
 }

@@ -21,7 +21,8 @@ use crate::record::HEAD_BYTES;
 
 /// The bytes that the headers add to each record of a stream on disk.
 pub(super) const RECORD_BYTES: usize = HEAD_BYTES + item::HEAD_BYTES;
-/// The maximum size of the record of an operation that may use reserved space.
+/// The maximum size of the record of a truncate, purge, drop or metadata operation. Unlike appends,
+/// these may use the log's reserved space.
 const SMALL_BYTES: u64 = (RECORD_BYTES + MAX_METADATA_BYTES) as u64;
 
 pub(super) struct Staging<'a> {
@@ -51,7 +52,7 @@ struct Draft {
 /// A batch that is ready to be appended to the segment log.
 pub(super) struct StagedBatch {
     pub(super) payloads: Vec<[Bytes; 2]>,
-    /// The content of each payload.
+    /// The decoded form of each record in `payloads`.
     pub(super) items: Vec<Item>,
 }
 
@@ -80,13 +81,15 @@ impl<'a> Staging<'a> {
         }
     }
 
-    /// Adds the table that begins a segment. It must come before all other records.
+    /// Adds the record that begins a segment: the table with the state of all streams. It must come
+    /// before all other records.
     pub(super) fn begin_segment(&mut self) {
         self.push(Item::Table(self.state.table()), Bytes::new());
         self.has_news = false;
     }
 
-    /// Makes `finish` return the batch even if it only has a table.
+    /// Makes `finish` return the batch even if its only record is the table of streams that begins
+    /// a segment.
     pub(super) fn require_write(&mut self) {
         self.has_news = true;
     }
@@ -277,7 +280,8 @@ impl<'a> Staging<'a> {
         Ok(())
     }
 
-    /// Checks that the table has space for `more` bytes.
+    /// Checks that the table of streams, which begins each segment, can grow by `more` bytes within
+    /// its size limit, and counts those bytes.
     fn check_table(&mut self, stream: StreamId, more: usize) -> Result<()> {
         let most = self.options.table_limit();
         let bytes = more + *self.table_bytes.get_or_insert_with(|| self.state.table_bytes());

@@ -23,7 +23,8 @@ pub(super) struct StreamsState {
     pub(super) usage: Usage,
 }
 
-/// Lost records whose content is not known.
+/// Counts of the log's records that were lost to damage, for which it is not known which streams
+/// they affected.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Losses {
     /// The number of lost records whose content is not known.
@@ -61,7 +62,9 @@ impl StreamsState {
         }
     }
 
-    /// Compares the epoch in a record with the stream's. If they differ, a truncation was lost.
+    /// Detects a lost truncation by comparing the `epoch` in a record with the stream's. The epoch
+    /// is the position of the last truncation. If they differ, the records below `below` that the
+    /// truncation may have replaced are marked as lost.
     fn check_epoch(&mut self, id: StreamId, below: Index, epoch: Position) {
         let Some(stream) = self.streams.get_mut(&id) else {
             self.streams.insert(id, Stream::new(below, epoch));
@@ -99,7 +102,8 @@ impl StreamsState {
         self.add_live(id, index, location);
     }
 
-    /// Moves a record to its copy. If the copy is lost, the original stays in use while it exists.
+    /// Points a stream's record to the location to which it was copied forward. If the copy is
+    /// lost, the original stays in use while it exists.
     pub(super) fn copied(&mut self, id: StreamId, index: Index, location: RecordLocation) {
         if location.is_lost() {
             return;

@@ -76,14 +76,15 @@ impl Stream {
         self.locations.drain(..).collect()
     }
 
-    /// Adds lost records at the end, up to `next`.
+    /// Extends the stream up to the index `next` with records that are marked as lost.
     pub(super) fn lose_until(&mut self, next: Index) {
         while self.next() < next {
             self.locations.push_back(RecordLocation::LOST);
         }
     }
 
-    /// Adds lost records at the beginning, down to `first`.
+    /// Extends the stream at its beginning, down to the index `first`, with records that are marked
+    /// as lost.
     pub(super) fn lose_from(&mut self, first: Index) {
         while self.first > first {
             self.first = Index(self.first.0 - 1);

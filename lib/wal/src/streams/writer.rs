@@ -29,9 +29,11 @@ pub struct Streams {
     log: SegmentLog,
     options: Options,
     state: Shared,
-    /// The records that no batch's end lists yet. The end of the next batch will list them.
+    /// The records that no `BatchEnd` record lists yet. Each batch ends with such a list, and that
+    /// of the next batch will include them.
     pending: BatchEnd,
-    /// The position after the last batch with operations. Later batches only had copies.
+    /// The position after the last batch that had operations. Later batches only had records that
+    /// were copied forward.
     written: Position,
 }
 
@@ -86,18 +88,21 @@ impl Streams {
         }
     }
 
-    /// Whether records should be copied forward even without new operations.
+    /// Whether live records should be copied from the oldest segment to the end of the log, to free
+    /// that segment, even without new operations.
     pub fn is_copying_due(&self) -> bool {
         let state = self.state.read();
         copying::due(&state, &self.options, self.log.bytes(), self.written).is_some()
     }
 
-    /// Whether the log is so full that lazy operations should be written now.
+    /// Whether the log is so full that lazy operations (purges and drops that wait for another
+    /// operation's sync) should be written now.
     pub fn is_nearly_full(&self) -> bool {
         self.log.bytes() >= self.options.append_limit() / 4 * 3
     }
 
-    /// Copies some live records forward, in a batch of their own.
+    /// Copies some live records from the oldest segment to the end of the log, in a batch of their
+    /// own, so that the segment can be removed.
     pub async fn copy(&mut self) -> Result<()> {
         let copies = self.load_copies().await?;
         self.write_with(&[], copies).await.map(drop)
@@ -260,7 +265,8 @@ impl Streams {
     }
 }
 
-/// The records of a copy batch with their bytes; `None` for a damaged record.
+/// The live records that one batch copies forward, with their bytes as read from disk. The bytes of
+/// a damaged record are `None`.
 struct LoadedCopies {
     batch: CopyBatch,
     bytes: Vec<Option<Bytes>>,

@@ -33,8 +33,8 @@ const COPY_BASE_BYTES: usize = 64 * MIB;
 const GROUP_BYTES: usize = 512;
 /// The memory of a table file that RocksDB has open, in bytes.
 const OPEN_TABLE_BYTES: usize = 6 << 10;
-/// The number of files that each shard may have open in any case. Their memory is a part of the
-/// base.
+/// The minimum number of files that the database of each shard may keep open. Their memory is a
+/// part of the core's base memory.
 const MIN_OPEN_FILES: usize = 32;
 /// The number of shards of a cluster, unless it is configured.
 const USUAL_SHARDS: usize = 64;
@@ -55,8 +55,8 @@ pub struct Budgets {
     /// The memory in use above which requests are rejected.
     pub soft_limit_bytes: usize,
     pub queries_bytes: usize,
-    /// The budget for the state of the search for incidents. Only the core that evaluates rules has
-    /// that state, so the pool has no share for it.
+    /// The memory budget of the search for incidents. Only the core that evaluates rules runs that
+    /// search, so it has no share in the pool from which the other budgets come.
     pub incidents_bytes: usize,
     /// The budget for the catalogue, which describes all stored data. Nothing can be evicted from
     /// it, so an alert fires above this size.

@@ -37,8 +37,8 @@ pub(crate) async fn run(StatusArgs { wait, strict, admin }: StatusArgs) -> Resul
     })
 }
 
-/// Whether the cluster is settled and no longer degraded, so that no condition is left that passes
-/// by itself, such as the probation of a core that was slow.
+/// Whether the cluster is settled and no longer degraded. Temporary conditions, such as the
+/// probation of a core that was slow, have then ended.
 fn has_recovered(status: &StatusResponse) -> bool {
     status.is_settled() && status.health().level != HealthLevel::Degraded
 }

@@ -24,8 +24,8 @@ use crate::http_api::CoreArgs;
 use crate::rules::parse_time;
 use crate::table::time;
 
-/// The period that a metric's first slice covers. Slices grow up to a day while they have few
-/// samples.
+/// The time range of the first slice in which a metric is imported. Later slices grow up to a day
+/// while they have few samples.
 const FIRST_SLICE: Millis = Millis::from_hours(2);
 /// The shortest period to which a slice is reduced when the source refuses it.
 const MIN_SLICE: Millis = Millis::from_secs(10);

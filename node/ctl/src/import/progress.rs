@@ -11,7 +11,8 @@ use tributary_time::{Millis, Timestamp};
 pub(super) struct Progress {
     #[serde(skip)]
     file: PathBuf,
-    /// The arguments that say what is imported.
+    /// The command-line arguments that select what is imported. Only an import with the same ones
+    /// resumes from this progress.
     command: String,
     /// The start of the range, which includes both ends. A duration in the arguments is relative to
     /// the time when the import was first started.

@@ -60,7 +60,8 @@ pub(crate) enum Item {
 pub(crate) const HEAD_BYTES: usize = 21;
 
 impl Item {
-    /// The range of one record by which the end of a batch lists this record.
+    /// Describes this record as a range of length one, the form in which the `BatchEnd` record of
+    /// its batch lists it.
     pub(crate) fn record_range(&self) -> RecordRange {
         let none = StreamId(0);
         let (stream, index) = match self {

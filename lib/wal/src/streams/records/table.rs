@@ -36,7 +36,8 @@ pub(crate) struct TableRow {
     pub(crate) metadata: Metadata,
 }
 
-/// The size that a stream adds to each table.
+/// The bytes that a stream with this metadata takes in the table of streams that begins each
+/// segment.
 pub(crate) fn row_bytes(metadata: &Metadata) -> usize {
     ROW_BYTES + metadata.values().map(|value| metadata_bytes(value.as_ref())).sum::<usize>()
 }

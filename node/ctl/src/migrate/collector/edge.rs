@@ -164,7 +164,8 @@ impl Conversion {
     }
 }
 
-/// The conditions of a policy, and the percentage that it keeps.
+/// Converts one of the Collector's tail sampling policies to its conditions and the percentage of
+/// matching traces that it keeps. Returns `None` if it cannot be converted.
 fn policy(entry: &YamlNode) -> Option<(Value, f64)> {
     let kind = entry.get("type")?.text()?;
     if kind == "always_sample" {

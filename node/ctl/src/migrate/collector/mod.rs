@@ -39,7 +39,8 @@ pub struct CollectorArgs {
 struct Conversion {
     tenant: Value,
     edge: Value,
-    /// The notes on what is not carried over, by line in the Collector's file and text.
+    /// The notes for the user on settings that could not be converted. The key is the line in the
+    /// Collector's file and the note's text.
     notes: BTreeMap<(u64, String), Effect>,
 }
 
@@ -167,7 +168,8 @@ impl Conversion {
         }
     }
 
-    /// The text of a node, unless the Collector takes a part of it from its environment.
+    /// The text of a YAML node. If it refers to the Collector's environment with `${…}`, this adds
+    /// a note for the user and returns `None`.
     fn literal(&mut self, node: &YamlNode, effect: Effect) -> Option<String> {
         let text = node.text()?;
         if !text.replace("$$", "").contains("${") {

@@ -114,7 +114,8 @@ fn add_term(term: &[Token], filter: &mut SpanFilter) -> Option<()> {
     Some(())
 }
 
-/// The pattern for one kind, such as `Server` or `SPAN_KIND_SERVER`, or for all others.
+/// A regular expression that matches the span kind `named`, such as `Server` or `SPAN_KIND_SERVER`.
+/// Unless `is_equal` is set, it matches all other kinds instead.
 fn kinds(named: &str, is_equal: bool) -> Option<String> {
     let named = format!("SPAN_KIND_{}", named.to_uppercase().trim_start_matches("SPAN_KIND_"));
     let names = (0..).map_while(SpanKind::from_number).map(SpanKind::name);
@@ -125,7 +126,8 @@ fn kinds(named: &str, is_equal: bool) -> Option<String> {
     Some(matching.join("|"))
 }
 
-/// The name and the arguments of a call that has no other call inside, and no `where`.
+/// Parses an OTTL function call into its name and arguments. Returns `None` if it has another call
+/// inside, or a `where` clause.
 fn call(tokens: &[Token]) -> Option<(&str, Vec<&[Token]>)> {
     let [Word(function), open, arguments @ .., close] = tokens else { return None };
     let is_flat = !arguments.iter().any(|token| is(token, "(") || is(token, ")"));

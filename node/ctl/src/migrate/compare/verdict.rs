@@ -177,8 +177,9 @@ fn averages_differ(old: &Points, new: &Points, tolerance: f64) -> Option<String>
     (!is_near(old_sum, new_sum, tolerance)).then(|| averages(old, new))
 }
 
-/// Describes two series if they differ, where two counters agree if they have risen by the same
-/// amount. Other series, such as those computed from counters, need the same average.
+/// Describes how a series differs between the old and the new server, or returns `None` if it
+/// agrees within `tolerance`. Two counters agree if they have risen by the same amount. Other
+/// series, such as those computed from counters, need the same average.
 fn gains_differ(old: &Points, new: &Points, tolerance: f64) -> Option<String> {
     let gain = |points: &Points| Some(points.last_key_value()?.1 - points.first_key_value()?.1);
     match (gain(old), gain(new)) {
