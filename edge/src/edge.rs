@@ -205,7 +205,8 @@ impl Edge {
             let messages = senders.outbox.clone();
             // None of these is restarted. After a panic, the sequencer's state may differ from the
             // journal, and only the replay at the next start makes them agree again.
-            // If the sequencer ends, so do the senders and the edge, which the edge's owner notices.
+            // If the sequencer ends, so do the senders and the edge, which the edge's owner
+            // notices.
             let mut workers = TaskGroup::default();
             workers.spawn_finite("the sequencer", sequencer.run(shutdown.clone(), connected));
             workers.spawn_finite("the delivery of batches", senders.run(connect, shutdown));

@@ -1,5 +1,5 @@
-//! The file `known-groups`: the ids of the groups that the edge has had today or yesterday. With it,
-//! a restart does not turn them into overflow while their tenant or service is at a limit.
+//! The file `known-groups`: the ids of the groups that the edge has had today or yesterday. With
+//! it, a restart does not turn them into overflow while their tenant or service is at a limit.
 
 use std::sync::Arc;
 use std::time::Duration;

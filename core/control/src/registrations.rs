@@ -203,7 +203,8 @@ impl Registrations {
         }
         let registrations = self.cluster.metadata().registrations.clone();
         if registrations.for_key(&applicant.key).is_some() {
-            // A copy of a core's identity has no token, and a rotation of the CA revokes all tokens.
+            // A copy of a core's identity has no token, and a rotation of the CA revokes all
+            // tokens.
             let token = registrations.tokens.get(&applicant.token);
             if applicant.is_core && !token.is_some_and(|token| token.is_for_cores) {
                 let unknown = JoinRejection::Token { fault: TokenFault::Unknown, is_core: true };

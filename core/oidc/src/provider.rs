@@ -1,5 +1,5 @@
-//! The requests to the OpenID provider. None is made before the first user signs in, so a core starts
-//! while the provider is down.
+//! The requests to the OpenID provider. None is made before the first user signs in, so a core
+//! starts while the provider is down.
 
 use std::sync::Arc;
 use std::time::Duration;

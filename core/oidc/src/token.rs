@@ -166,7 +166,8 @@ mod tests {
 
     use super::*;
 
-    /// The groups of a valid token in which one claim is replaced. The provider's key has the seed 1.
+    /// The groups of a valid token in which one claim is replaced. The provider's key has the seed
+    /// 1.
     fn groups_with(claim: &str, value: Value, algorithm: &str, seed: u8) -> Result<Vec<String>> {
         let key = |seed| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap();
         let x = BASE64.encode(key(1).public_key());

@@ -11,7 +11,8 @@
 //!
 //! * Parsing rejects text that would overflow the stack of the underlying parser or make it panic
 //!   (`parse`).
-//! * A plan is a value. Named rules move aggregations, quantiles and `topk` into its scans (`plan`).
+//! * A plan is a value. Named rules move aggregations, quantiles and `topk` into its scans
+//!   (`plan`).
 //! * A source computes as much of a scan as it can, and the engine finishes the rest (`fetcher`).
 //! * Evaluation works on columns: every operator computes the values of a series for *all*
 //!   evaluation times at once. Evaluation does no IO, and is split into portions between which the

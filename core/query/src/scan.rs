@@ -1,7 +1,7 @@
 //! What a scan of a plan asks of a source, and what the source returns.
 //!
-//! A request describes a whole computation: a function of each series, an aggregation, and perhaps a
-//! quantile. The source does as much of it as it can, and returns a union of partial results. The
+//! A request describes a whole computation: a function of each series, an aggregation, and perhaps
+//! a quantile. The source does as much of it as it can, and returns a union of partial results. The
 //! engine finishes each part from the [`Stage`] at which it is.
 
 use tributary_model::{Labels, Tenant};

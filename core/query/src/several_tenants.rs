@@ -1,8 +1,9 @@
-//! The series of several tenants as one source, in which the label `__tenant_id__` names the tenant.
+//! The series of several tenants as one source, in which the label `__tenant_id__` names the
+//! tenant.
 //!
-//! Each tenant is read with a request of its own, and the result is the union of theirs. Sums, minima,
-//! maxima and counts are computed for each tenant first. An average over several tenants needs each
-//! series, and a quantile the fine histograms of each output.
+//! Each tenant is read with a request of its own, and the result is the union of theirs. Sums,
+//! minima, maxima and counts are computed for each tenant first. An average over several tenants
+//! needs each series, and a quantile the fine histograms of each output.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Gives a local copy the tenants, rules and deletes of its cluster, and decides when it notifies.
 //!
-//! Each response of a core is a lease: while the edge also has no backlog, the cores watch its data.
-//! When the lease expires, the copy takes over. It hands back once the cores have evaluated their
-//! rules for the outage, so that no alert is left to neither side.
+//! Each response of a core is a lease: while the edge also has no backlog, the cores watch its
+//! data. When the lease expires, the copy takes over. It hands back once the cores have evaluated
+//! their rules for the outage, so that no alert is left to neither side.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

@@ -41,10 +41,9 @@ metric_specs! {
     Counter "tributary_forward_sent_items_total" ["destination"]
         by "signal" in Signal::ALL.map(Signal::name) => SENT;
     /// Items that did not reach a destination: its filters left them out, it rejected them, one did
-    /// not fit into `max_request_size`, their request could not be read, the queue was full, they could
-    /// not be masked or otherwise edited, or the destination was removed for their tenant and
-    /// signal.
-    /// In the Collector: `otelcol_exporter_send_failed_spans`,
+    /// not fit into `max_request_size`, their request could not be read, the queue was full, they
+    /// could not be masked or otherwise edited, or the destination was removed for their tenant and
+    /// signal. In the Collector: `otelcol_exporter_send_failed_spans`,
     /// `otelcol_exporter_enqueue_failed_spans`.
     Counter "tributary_forward_dropped_items_total" ["destination"]
         by "reason" in REASONS => DROPPED;

@@ -1,5 +1,5 @@
-//! Counts the items of a request: its spans, data points, log records or profiles. It also finds and
-//! removes those that are broken.
+//! Counts the items of a request: its spans, data points, log records or profiles. It also finds
+//! and removes those that are broken.
 //!
 //! The request is scanned without building it in memory, so a request of many tiny parts costs no
 //! memory.

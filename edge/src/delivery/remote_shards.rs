@@ -44,7 +44,8 @@ pub struct RemoteShards {
     link: Arc<Link>,
     bundles: Arc<Bundles>,
     region: String,
-    /// The format level of the messages to the cores, or zero while no core has accepted this build.
+    /// The format level of the messages to the cores, or zero while no core has accepted this
+    /// build.
     level: watch::Sender<u32>,
     /// The edge's data folder, which keeps its cluster and its tenant registry across restarts.
     files: Arc<dyn Files>,

@@ -6,7 +6,8 @@
 //! send only after they have a response would just be slowed down by a delay. All their requests
 //! arrive at its beginning, which tells them apart.
 //!
-//! The delay begins short. While requests keep arriving, it grows until enough of them share a sync.
+//! The delay begins short. While requests keep arriving, it grows until enough of them share a
+//! sync.
 
 use std::time::Duration;
 

@@ -33,11 +33,11 @@ metric_specs! {
     Gauge "tributary_tenant_active_series_bytes" ["tenant"] => ACTIVE_SERIES_BYTES;
     /// Queries of the tenant that are running on this core.
     Gauge "tributary_tenant_running_queries" ["tenant"] => RUNNING_QUERIES;
-    /// The CPU time of this node for the tenant: for reading its requests, and for its queries, rules
-    /// and search for incidents. It leaves out the network and the storing of data.
+    /// The CPU time of this node for the tenant: for reading its requests, and for its queries,
+    /// rules and search for incidents. It leaves out the network and the storing of data.
     Counter "tributary_tenant_cpu_seconds_total" ["tenant"] => CPU;
-    /// The memory of this node for the tenant: its label sets, its data that is not stored in shards
-    /// yet, and the catalogue of its stored data. It leaves out queries and shared caches.
+    /// The memory of this node for the tenant: its label sets, its data that is not stored in
+    /// shards yet, and the catalogue of its stored data. It leaves out queries and shared caches.
     Gauge "tributary_tenant_memory_bytes" ["tenant"] => MEMORY;
     /// The size of the tenant's data in the shards of this core, before RocksDB compresses it.
     Gauge "tributary_tenant_stored_bytes" ["tenant"] => STORED;

@@ -199,8 +199,8 @@ pub trait ColumnFamilies: Send + Sync + 'static {
     async fn reclaim(&self, _deleted: DeletedRange) -> Result<bool> {
         Ok(true)
     }
-    /// Closes the files that reads have left open, each of which takes some memory. Later reads open
-    /// them again.
+    /// Closes the files that reads have left open, each of which takes some memory. Later reads
+    /// open them again.
     async fn close_idle_files(&self) -> Result<()> {
         Ok(())
     }

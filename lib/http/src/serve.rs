@@ -1,8 +1,8 @@
 //! Serves one router on several listeners.
 //!
-//! The [`accept_loop()`] limits the connections, and makes their TLS handshakes. When all are taken,
-//! one is closed for a new one, even if it has a request in progress. On shutdown, idle connections
-//! are closed at once, and running requests may finish within a grace period.
+//! The [`accept_loop()`] limits the connections, and makes their TLS handshakes. When all are
+//! taken, one is closed for a new one, even if it has a request in progress. On shutdown, idle
+//! connections are closed at once, and running requests may finish within a grace period.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -60,7 +60,8 @@ pub async fn renew_as_core(
 /// `joined` are the addresses on the command line. `problem` says whether the link is down, in
 /// which case `found` gets the addresses in the response.
 ///
-/// When `cas` changes, the edge renews twice: to get the new CA, and to confirm that it has saved it.
+/// When `cas` changes, the edge renews twice: to get the new CA, and to confirm that it has saved
+/// it.
 pub async fn renew_as_edge(
     identity: &NodeIdentity,
     registrar: &dyn Registrar,

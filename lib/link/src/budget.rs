@@ -157,9 +157,9 @@ impl PeerBudget {
         Ok(self.pools.received.acquire_for(&self.name, self.share, bytes).await)
     }
 
-    /// Waits until a proposal that another core has forwarded may be read. It keeps its memory until
-    /// it is replicated, and replication needs the same pool on the other cores. So the forwarded
-    /// proposals of all cores together get only half of the pool.
+    /// Waits until a proposal that another core has forwarded may be read. It keeps its memory
+    /// until it is replicated, and replication needs the same pool on the other cores. So the
+    /// forwarded proposals of all cores together get only half of the pool.
     pub(crate) async fn receive_forwarded(&self, bytes: usize) -> Permit<PeerKey> {
         let pool = &self.pools.received;
         pool.acquire_for(&FORWARDED.into(), Share::AtMost(pool.capacity() / 2), bytes).await

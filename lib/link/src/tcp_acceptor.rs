@@ -1,5 +1,6 @@
-//! Brings the TCP connections of edges from a core's admin port to its [`LinkServer`](crate::LinkServer).
-//! The port tells them from other clients by the protocol that they ask for in the TLS handshake.
+//! Brings the TCP connections of edges from a core's admin port to its
+//! [`LinkServer`](crate::LinkServer). The port tells them from other clients by the protocol that
+//! they ask for in the TLS handshake.
 
 use std::net::SocketAddr;
 

@@ -22,9 +22,9 @@ const LOW_PURGE_DELAY_MS: c_long = 10;
 /// Number of heaps of the C library's allocator with a low memory limit.
 const LOW_C_HEAPS: usize = 2;
 
-/// Configures both allocators to return freed memory to the kernel, the sooner the less memory there
-/// is. By default the C library's allocator, which RocksDB uses, keeps it in up to eight heaps for
-/// each processor.
+/// Configures both allocators to return freed memory to the kernel, the sooner the less memory
+/// there is. By default the C library's allocator, which RocksDB uses, keeps it in up to eight
+/// heaps for each processor.
 pub(crate) fn tune(soft_limit_bytes: usize) {
     if soft_limit_bytes < LOW_LIMIT_BYTES {
         set_purge_delay(LOW_PURGE_DELAY_MS);

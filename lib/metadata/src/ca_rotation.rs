@@ -1,5 +1,5 @@
-//! The steps by which the CA is replaced (decision 0095). The cluster metadata has only the hashes of
-//! the CA certificates.
+//! The steps by which the CA is replaced (decision 0095). The cluster metadata has only the hashes
+//! of the CA certificates.
 
 use std::sync::Arc;
 

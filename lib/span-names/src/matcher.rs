@@ -109,7 +109,8 @@ impl Node {
     }
 }
 
-/// Replaces the path or the URL in a span name by the span's `http.route`. `None` if it has neither.
+/// Replaces the path or the URL in a span name by the span's `http.route`. `None` if it has
+/// neither.
 pub fn with_route(name: &str, route: &str) -> Option<String> {
     let slash = name.find('/')?;
     let start = name[..slash].rfind(' ').map_or(0, |space| space + 1);

@@ -68,7 +68,8 @@ impl StoreHandle {
         self.shard(shard)?.propose(self.timestamped(proposed.into())).await
     }
 
-    /// Proposes messages in order, without waiting in between, so that they share entries of the log.
+    /// Proposes messages in order, without waiting in between, so that they share entries of the
+    /// log.
     pub async fn propose_in_order(
         &self,
         shard: ShardId,

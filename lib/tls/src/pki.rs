@@ -52,8 +52,8 @@ pub struct CertificateAuthority {
     /// The CA's certificate. During a rotation, that of the previous CA follows it.
     pub certificate: String,
     pub key: String,
-    /// During a rotation, the previous CA's certificate for this one. Nodes send it after their own,
-    /// so a peer accepts them whichever of the two CAs it trusts (decision 0095).
+    /// During a rotation, the previous CA's certificate for this one. Nodes send it after their
+    /// own, so a peer accepts them whichever of the two CAs it trusts (decision 0095).
     pub cross_certificate: String,
 }
 
@@ -246,7 +246,8 @@ impl TrustedCas {
         self.contains(other.current) || other.previous.is_some_and(|ca| self.contains(ca))
     }
 
-    /// Whether a node with these CAs has the current one of its cluster, and none that is withdrawn.
+    /// Whether a node with these CAs has the current one of its cluster, and none that is
+    /// withdrawn.
     pub fn follows(self, cluster_cas: Self) -> bool {
         self.current == cluster_cas.current
             && self.previous.is_none_or(|ca| cluster_cas.contains(ca))

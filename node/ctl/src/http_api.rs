@@ -1,5 +1,5 @@
-//! Requests to the HTTP API of a core or of another Prometheus-compatible server, which are repeated
-//! while that is down or busy.
+//! Requests to the HTTP API of a core or of another Prometheus-compatible server, which are
+//! repeated while that is down or busy.
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};

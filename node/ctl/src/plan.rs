@@ -1,5 +1,5 @@
-//! `tributary ctl plan`. It reads a tenant's data, so it needs an API key of that tenant if the core
-//! requires API keys.
+//! `tributary ctl plan`. It reads a tenant's data, so it needs an API key of that tenant if the
+//! core requires API keys.
 
 use anyhow::Result;
 use clap::Args;

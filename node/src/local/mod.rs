@@ -1,5 +1,5 @@
-//! Commands that concern the node on this machine: `tributary health`, `tributary edge --check`, and the steps that
-//! `install.sh` asks the cluster for.
+//! Commands that concern the node on this machine: `tributary health`, `tributary edge --check`,
+//! and the steps that `install.sh` asks the cluster for.
 
 pub mod health;
 pub mod installer;

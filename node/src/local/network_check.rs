@@ -1,5 +1,5 @@
-//! `tributary edge --check`: tests each step of the way from this machine to the cores, and says what
-//! to ask of the network team. It changes nothing, so it can run beside the edge.
+//! `tributary edge --check`: tests each step of the way from this machine to the cores, and says
+//! what to ask of the network team. It changes nothing, so it can run beside the edge.
 
 use std::fmt::{self, Display};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -209,7 +209,8 @@ impl Check {
         findings
     }
 
-    /// Makes a connection with the edge's own certificate, if it has one. Returns false if that fails.
+    /// Makes a connection with the edge's own certificate, if it has one. Returns false if that
+    /// fails.
     async fn connect_link(&self, route: Addresses, findings: &mut Findings) -> bool {
         let Some(identity) = self.identity.clone() else { return true };
         let hours = (identity.validity().expires.as_secs() - SystemClock.now().as_secs()) / 3600;

@@ -1,7 +1,7 @@
 //! Commits the records of the audit log (decision 0094).
 //!
-//! The port that has authenticated a request runs its handler in an [`AuditScope`]. All changes that
-//! the handler makes are recorded under that actor, and all others under the name of the core.
+//! The port that has authenticated a request runs its handler in an [`AuditScope`]. All changes
+//! that the handler makes are recorded under that actor, and all others under the name of the core.
 
 use std::fmt::Display;
 use std::sync::Arc;

@@ -101,8 +101,8 @@ impl Cluster {
         self.node.agree_on_time()
     }
 
-    /// The time by which data and backups expire. It does not follow a jump of the cluster time, and
-    /// is `None` while the clocks do not agree.
+    /// The time by which data and backups expire. It does not follow a jump of the cluster time,
+    /// and is `None` while the clocks do not agree.
     pub fn deletion_time(&self) -> Option<DeletionTime> {
         self.node.deletion_time()
     }
@@ -206,8 +206,8 @@ impl Cluster {
         Some(self.group(group).running()?.applied().entries)
     }
 
-    /// The number of entries in the local replica of the cluster metadata, and a digest of it. It is
-    /// `None` unless that runs and is idle.
+    /// The number of entries in the local replica of the cluster metadata, and a digest of it. It
+    /// is `None` unless that runs and is idle.
     pub fn metadata_digest(&self) -> Option<(u64, u64)> {
         match &self.groups.meta.running()?.replica {
             LocalReplica::Meta(replica) => replica.digest(),

@@ -16,8 +16,8 @@ use crate::error::ReplicationError;
 use crate::node::restore_file::RESTORE_FILE;
 
 impl Cluster {
-    /// The cluster metadata and the states of rules with all entries of the local logs, any of which
-    /// the lost cores may have committed. The caller still has to raise the generation.
+    /// The cluster metadata and the states of rules with all entries of the local logs, any of
+    /// which the lost cores may have committed. The caller still has to raise the generation.
     pub async fn surviving_state(&self) -> Result<RestoredState, ReplicationError> {
         let mut state = RestoredState::default();
         for id in RaftGroupId::ON_ALL_CORES {

@@ -312,8 +312,8 @@ impl RaftNode {
         2 * meeting.count() > membership.staying().count()
     }
 
-    /// Whether a core should have no work that another one can do: it has last said that it is slow,
-    /// or that it does not reach the others reliably.
+    /// Whether a core should have no work that another one can do: it has last said that it is
+    /// slow, or that it does not reach the others reliably.
     pub(crate) fn is_avoided(&self, core: u64) -> bool {
         if core == self.id {
             let is_slow = self.slowness.lock().cause() != SlowCause::None;
@@ -340,7 +340,8 @@ impl RaftNode {
             return None;
         }
         let now = self.clock.now();
-        // This comes first, since the time that has passed counts only until another clock is adopted.
+        // This comes first, since the time that has passed counts only until another clock is
+        // adopted.
         self.deletion_clock.advance(now);
         for vouched in self.reports().iter().filter_map(|report| report.deletion_time) {
             self.deletion_clock.trust(vouched.min(now));

@@ -5,7 +5,8 @@
 //! - `runner` starts and stops openraft for a local replica. `copy` and `exports` are the two ends
 //!   of a copy.
 //! - `heartbeats` connects the cores, and `leaderships` is what a heartbeat says about one Raft
-//!   group. `election` finds a leader, and `self_checks` notices when this core is not fit to be one.
+//!   group. `election` finds a leader, and `self_checks` notices when this core is not fit to be
+//!   one.
 //! - A leader moves replicas: `plan` decides on the next step, and `rebalance` takes it.
 //! - `applied_log` is what the backup reads of a replica, and `parked_replica` what a rebuild
 //!   writes.

@@ -123,8 +123,8 @@ impl RaftGroups {
         }
     }
 
-    /// Gives the deletion clock its first time, in a cluster that is new, restored, or upgraded from
-    /// 0.1.0. One core does so, and the others follow it.
+    /// Gives the deletion clock its first time, in a cluster that is new, restored, or upgraded
+    /// from 0.1.0. One core does so, and the others follow it.
     fn start_deletion_clock(&self, store: &StoreHandle) {
         if !self.leads_metadata() || self.node.membership().is_being_restored() {
             return;

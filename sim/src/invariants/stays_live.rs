@@ -24,7 +24,8 @@ const EXACT_TOTAL: &str = "totals are exact after a lasting fault";
 
 /// How long the cluster may take to work around a fault.
 const ADAPTATION: Duration = Duration::from_secs(60);
-/// The age at which a span has to be in the result of a query. Without a fault, it takes up to 15 s.
+/// The age at which a span has to be in the result of a query. Without a fault, it takes up to 15
+/// s.
 const MAX_DELAY: Duration = Duration::from_secs(45);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it may take from a span to the notification of an alert that it causes.

@@ -16,7 +16,8 @@ use crate::invariants::{self, RECOVERY, Violation};
 use crate::plan::Fault;
 use crate::random::{any_of, between, fault_time, one_in, one_of, pause};
 
-/// Crashes the next edge that closes a producer or learns of a new timeline, within its next writes.
+/// Crashes the next edge that closes a producer or learns of a new timeline, within its next
+/// writes.
 pub(super) async fn crash_recovering_edge(world: &World, patience: Duration) {
     let mut region = world.observed.recovering_edge.subscribe();
     if timeout(patience, region.changed()).await.is_err() {

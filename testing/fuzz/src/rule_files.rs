@@ -1,5 +1,5 @@
-//! Any text as a rule file, a rule group and a template: it is rejected or expanded within the limits,
-//! without a panic or a stack overflow.
+//! Any text as a rule file, a rule group and a template: it is rejected or expanded within the
+//! limits, without a panic or a stack overflow.
 
 use tributary_model::{Labels, Limit};
 use tributary_query::Sample;

@@ -1,4 +1,5 @@
-//! The workloads of the benchmarks stay the same, so that the figures of two commits are comparable.
+//! The workloads of the benchmarks stay the same, so that the figures of two commits are
+//! comparable.
 //!
 //! If a workload has to change, measure the figures in `docs/performance.md` again.
 

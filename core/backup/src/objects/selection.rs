@@ -77,7 +77,8 @@ impl Selector {
         if let Some(from) = chains.values().map(|chain| chain.tables.log_from).min() {
             self.read_indexes(bucket, from, until).await?;
             self.extend_chains(&mut chains, shards, &ends);
-            // Without any log up to that time, it is one of the daily backups, whose log has expired.
+            // Without any log up to that time, it is one of the daily backups, whose log has
+            // expired.
             if until < Timestamp::MAX && !self.log.is_empty() {
                 Box::pin(look_beyond(bucket, &mut chains, &ends, until)).await?;
             }

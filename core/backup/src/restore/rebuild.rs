@@ -214,7 +214,8 @@ async fn fill(
             return Err(BackupError::Incomplete { gaps });
         }
         chains.retain(|shard, _| !gaps.iter().any(|gap| gap.affects(*shard)));
-        // A replica that has survived is given up only for a chain that is intact and leads further.
+        // A replica that has survived is given up only for a chain that is intact and leads
+        // further.
         let survivor = |shard: &ShardId| lost[shard].0.position();
         chains
             .retain(|shard, chain| survivor(shard) < Some((chain.tables.timeline, chain.entries)));

@@ -116,8 +116,8 @@ impl MetadataUploads {
     }
 }
 
-/// Fails unless this core has the key of the latest upload. So a core with a wrong or an outdated key
-/// cannot change the key of the backup.
+/// Fails unless this core has the key of the latest upload. So a core with a wrong or an outdated
+/// key cannot change the key of the backup.
 async fn check_key(uploader: &Uploader) -> Result<()> {
     let check = || match uploader.cluster.metadata().backup.key.as_str() {
         "" => Ok(()),

@@ -1,4 +1,5 @@
-//! Finds requests that two edges have counted, in the samples of their fingerprints (decision 0090).
+//! Finds requests that two edges have counted, in the samples of their fingerprints (decision
+//! 0090).
 //!
 //! ```text
 //! edge ── Hello ──▶ its core ── CompareRequests ──▶ the leader of the cluster metadata

@@ -6,8 +6,8 @@ use tributary_proto::EdgeId;
 use tributary_raft::Cluster;
 use tributary_time::{Millis, Timestamp};
 
-/// The lag of each edge in this core's shards, by its name and region. An edge with several ids lags
-/// as much as the slowest of them, since queries wait for each.
+/// The lag of each edge in this core's shards, by its name and region. An edge with several ids
+/// lags as much as the slowest of them, since queries wait for each.
 pub(super) fn edge_lags(cluster: &Cluster) -> BTreeMap<(String, String), Millis> {
     let mut by_id = BTreeMap::<EdgeId, Timestamp>::new();
     for view in cluster.store().views() {

@@ -23,8 +23,8 @@ metric_specs! {
     Gauge "tributary_cluster_edge_lag_seconds" ["edge", "region"] => EDGE_LAG;
     /// How far the other core's clock is ahead of this core's, in whole seconds.
     Gauge "tributary_core_clock_offset_seconds" ["core"] => CLOCK_OFFSET;
-    /// How far the clock of an edge that reports to this core is ahead of the cluster time, in whole
-    /// seconds.
+    /// How far the clock of an edge that reports to this core is ahead of the cluster time, in
+    /// whole seconds.
     Gauge "tributary_cluster_edge_clock_offset_seconds" ["edge"] => EDGE_CLOCK_OFFSET;
     /// How far the time by which data expires is behind the cluster time. It is absent while the
     /// clocks of the cores do not agree.

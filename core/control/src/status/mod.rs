@@ -1,7 +1,8 @@
 //! What an operator sees of the cluster.
 //!
 //! - `cluster_status` unites the reports of all cores, and `edge_reports` keeps those of edges.
-//! - `warnings`, `gray_failures`, `divergence`, `backup` and `readiness` draw conclusions from them.
+//! - `warnings`, `gray_failures`, `divergence`, `backup` and `readiness` draw conclusions from
+//!   them.
 //! - `metrics` reports on the other nodes, and `edge_lags` measures how far the edges lag.
 
 mod backup;

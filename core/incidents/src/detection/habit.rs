@@ -40,7 +40,8 @@ pub(super) fn is_habit(
 ) -> bool {
     let since = change.since;
     let duration = change.last_seen - since;
-    // An earlier change began somewhere within a step. Only a fall of traffic has to fill its steps.
+    // An earlier change began somewhere within a step. Only a fall of traffic has to fill its
+    // steps.
     let steps =
         (duration + PAST_STEP - Millis::ONE) / PAST_STEP + i64::from(!change.is_of_traffic());
     let length = steps * PAST_STEP;

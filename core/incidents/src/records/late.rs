@@ -1,4 +1,5 @@
-//! The hours for which data has arrived after their examination, and which of them cannot wait. No IO.
+//! The hours for which data has arrived after their examination, and which of them cannot wait. No
+//! IO.
 
 use std::collections::BTreeMap;
 

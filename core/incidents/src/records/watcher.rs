@@ -1,5 +1,5 @@
-//! Follows the present of one tenant, and examines again what arrives late. Its caller decides when,
-//! and stores the results.
+//! Follows the present of one tenant, and examines again what arrives late. Its caller decides
+//! when, and stores the results.
 
 use tributary_model::Labels;
 use tributary_query::source::SourceError;

@@ -116,7 +116,8 @@ impl Evaluation {
         Ok(Progress::More(touched))
     }
 
-    /// Returns a scalar or a vector. Call this only after `advance` has returned [`Progress::Done`].
+    /// Returns a scalar or a vector. Call this only after `advance` has returned
+    /// [`Progress::Done`].
     pub(crate) fn finish(mut self) -> Result<(Operand, Annotations), Error> {
         let result = self.pop()?;
         if self.stack.is_empty() { Ok((result, self.notes)) } else { Err(wrong_operands()) }

@@ -17,7 +17,8 @@ use crate::answer::{RangeSeries, Sample, Value};
 /// The most points in one fragment. That many usually take 1 KB, and at most 11 KB.
 const POINTS_AT_ONCE: usize = 32;
 
-/// A part of a JSON text: at most one label set, one bucket or a few points, and the punctuation before it.
+/// A part of a JSON text: at most one label set, one bucket or a few points, and the punctuation
+/// before it.
 #[derive(Debug)]
 pub struct Fragment {
     prefix: &'static str,

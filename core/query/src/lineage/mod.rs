@@ -1,8 +1,8 @@
 //! The **lineage** of a query: from which stored series each of its results is made, and whether a
 //! result can appear only because some of them are missing (decision 0110).
 //!
-//! For example, the result `{region="eu"}` of `sum by (region) (rate(calls[5m])) < 1` is made of the
-//! series `calls{region="eu"}`, and appears if their data is late. With `> 100` it would not.
+//! For example, the result `{region="eu"}` of `sum by (region) (rate(calls[5m])) < 1` is made of
+//! the series `calls{region="eu"}`, and appears if their data is late. With `> 100` it would not.
 //!
 //! The analysis runs the query's logical plan with lineages in the place of series. No IO.
 

@@ -1,11 +1,11 @@
 //! The plan of a query: a value that says what is read and computed (decision 0115).
 //!
 //! A plan is a tree of operations whose leaves are scans. It is kept as a postfix program: each
-//! operation takes its operands from a stack and pushes its result. So nothing recurses over it, and
-//! the evaluation can pause between any two operations.
+//! operation takes its operands from a stack and pushes its result. So nothing recurses over it,
+//! and the evaluation can pause between any two operations.
 //!
-//! * `compile` turns the syntax tree into the logical plan, in which a scan is one selector with its
-//!   range function. It rejects unsupported features by name, before any data is read.
+//! * `compile` turns the syntax tree into the logical plan, in which a scan is one selector with
+//!   its range function. It rejects unsupported features by name, before any data is read.
 //! * `rules` rewrite the plan, mostly by moving operations into its scans.
 //! * `text` writes it.
 

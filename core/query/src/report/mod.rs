@@ -1,7 +1,7 @@
 //! Reports of what a query has read, and where its time went (decision 0077).
 //!
-//! The query path only opens spans of `tracing`, with the target [`TARGET`]. The [`layer()`] adds up
-//! those under the root span of a [`Recording`]:
+//! The query path only opens spans of `tracing`, with the target [`TARGET`]. The [`layer()`] adds
+//! up those under the root span of a [`Recording`]:
 //!
 //! ```text
 //! request                                  the root: one for each request or query of a rule

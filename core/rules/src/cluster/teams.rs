@@ -32,8 +32,8 @@ pub enum Author {
 }
 
 impl Rules {
-    /// The rule groups that the ruler API shows, by the names of their files. The built-in files and
-    /// those of a configuration are left out, since a tool would try to delete them.
+    /// The rule groups that the ruler API shows, by the names of their files. The built-in files
+    /// and those of a configuration are left out, since a tool would try to delete them.
     pub fn namespaces(&self, tenant: &Tenant) -> BTreeMap<String, Vec<RulerGroup>> {
         let files = self.stored_files(tenant).into_iter();
         let own = files.filter(|(name, file)| !file.is_configured && !name.starts_with(BUILT_IN));

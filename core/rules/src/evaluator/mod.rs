@@ -136,7 +136,8 @@ impl Tasks {
         self.inspected_at = Instant::now();
         let unreadable = context.rules.all_unreadable().into_iter().map(|(tenant, _)| tenant);
         *context.metrics.unreadable.lock() = unreadable.collect();
-        // A task that has failed is started again below, so that one tenant's rule cannot stop a core.
+        // A task that has failed is started again below, so that one tenant's rule cannot stop a
+        // core.
         self.running.retain(|key, task| match task.now_or_never() {
             None => true,
             Some(Ok(_)) => false,

@@ -176,7 +176,8 @@ impl ConsumerContext for StatusReporter {
     }
 }
 
-/// Whether the client is a member of its group, and gets responses for all partitions that it reads.
+/// Whether the client is a member of its group, and gets responses for all partitions that it
+/// reads.
 fn is_working(statistics: &Statistics, read: &[&Partition]) -> bool {
     let connected = || statistics.brokers.values().filter(|broker| broker.state == "UP");
     let responds = |broker: &Broker| (0..MAX_SILENCE.as_micros() as i64).contains(&broker.rxidle);

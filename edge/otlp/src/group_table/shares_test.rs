@@ -34,7 +34,8 @@ fn table(size: usize, usual: GroupLimits) -> GroupTable {
     groups
 }
 
-/// A table for each kind of limit, in which one service has sent new names and another new versions.
+/// A table for each kind of limit, in which one service has sent new names and another new
+/// versions.
 fn flooded_tables() -> [GroupTable; 3] {
     let tables = [
         table(1000, GroupLimits::default()),

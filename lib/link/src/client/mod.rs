@@ -178,8 +178,8 @@ impl Link {
         self.connection().await.map(drop)
     }
 
-    /// Changes to a core or a transport that is preferred to the current one, if the request `probe`
-    /// is accepted there.
+    /// Changes to a core or a transport that is preferred to the current one, if the request
+    /// `probe` is accepted there.
     pub async fn return_to_preferred<R: Request>(&self, probe: R) {
         if let Some(open) = self.open_connection() {
             self.state.lock().routes.note_age(&open.route, open.opened.elapsed());

@@ -40,7 +40,8 @@ impl AuditEvent {
 }
 
 impl ClusterMetadata {
-    /// Describes a command that is about to be proposed, unless it is the cluster's own bookkeeping.
+    /// Describes a command that is about to be proposed, unless it is the cluster's own
+    /// bookkeeping.
     pub fn audit_event(&self, command: &MetadataCommand) -> Option<AuditEvent> {
         use MetadataCommand::*;
         let core = |id| self.membership.cores.get(id).map_or("", |core| &core.name);

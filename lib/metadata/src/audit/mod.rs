@@ -1,7 +1,8 @@
 //! The audit log: who has changed what, when and from where (decision 0094).
 //!
-//! It is part of the cluster metadata, and so of the backup. It has a section for the operators, one
-//! for the nodes, and one for each tenant. A new record evicts only old ones of its own section.
+//! It is part of the cluster metadata, and so of the backup. It has a section for the operators,
+//! one for the nodes, and one for each tenant. A new record evicts only old ones of its own
+//! section.
 
 mod event;
 mod owner;

@@ -110,8 +110,8 @@ pub fn sections(
     r.finish()
 }
 
-/// Whether [`filter_batch`](crate::filter_batch) has written a batch. Its digest is then that of the
-/// original, so that a shard recognises a retry although the filter has changed.
+/// Whether [`filter_batch`](crate::filter_batch) has written a batch. Its digest is then that of
+/// the original, so that a shard recognises a retry although the filter has changed.
 pub fn is_filtered(batch: &[u8]) -> bool {
     batch.first() == Some(&FILTERED)
 }

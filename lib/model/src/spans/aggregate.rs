@@ -25,8 +25,8 @@ const KEPT_LABELS: [&str; 7] = [
     "k8s_namespace_name",
 ];
 
-/// The labels whose values change with each deployment. Stored operation sums lack them, so no label
-/// may ever be removed from this list (decision 0117).
+/// The labels whose values change with each deployment. Stored operation sums lack them, so no
+/// label may ever be removed from this list (decision 0117).
 pub const CHURNING_LABELS: [&str; 7] = [
     "service_version",
     "instance",

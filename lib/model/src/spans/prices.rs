@@ -45,7 +45,7 @@ impl Eq for ModelPrice {}
 #[derive(Clone, Debug, Default)]
 pub struct Prices<'a>(Vec<&'a ModelPrice>);
 
-/// The start of a day in UTC, in milliseconds.
+/// The start of a day in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(description = "A day in UTC."))]
@@ -82,7 +82,8 @@ impl PriceList {
             }
         }
         if found.is_empty() {
-            // Libraries and price files have different names for providers, such as `x_ai` and `xai`.
+            // Libraries and price files have different names for providers, such as `x_ai` and
+            // `xai`.
             let names = [answered, requested].map(forms);
             let is_named = |entry: &&ModelPrice| {
                 entry

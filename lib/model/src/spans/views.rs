@@ -82,7 +82,7 @@ pub enum Cutover {
     Disabled,
     /// Each service cuts over at its first span.
     FirstSpan,
-    /// Each service cuts over at this time, in milliseconds, or at its first span if that is later.
+    /// Each service cuts over at this time, or at its first span if that is later.
     At(#[cfg_attr(feature = "schema", schemars(with = "i64"))] Timestamp),
 }
 

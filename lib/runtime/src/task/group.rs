@@ -13,16 +13,16 @@ use super::failure::TaskFailure;
 use super::handle::{Task, catch_failure};
 use crate::{Backoff, Shutdown};
 
-/// The backoff before a task is restarted. It is reset once the task has run for `MAX_BACKOFF`. That
-/// is short, since the requests of all tenants may wait for the task meanwhile.
+/// The backoff before a task is restarted. It is reset once the task has run for `MAX_BACKOFF`.
+/// That is short, since the requests of all tenants may wait for the task meanwhile.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), MAX_BACKOFF);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// The name of the loop that restarts a task.
 const RESTARTER: &str = "the supervisor of a restarting task";
 
 /// Tasks that are stopped together. The owner has to await [`failed`](Self::failed),
-/// [`join`](Self::join) or [`supervise`](Self::supervise) while they run. Dropping the group cancels
-/// them.
+/// [`join`](Self::join) or [`supervise`](Self::supervise) while they run. Dropping the group
+/// cancels them.
 ///
 /// | started with | if it ends by itself | if it panics | when the group stops |
 /// |---|---|---|---|

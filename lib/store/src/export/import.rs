@@ -26,8 +26,8 @@ pub struct Import {
 
 impl Import {
     /// Makes the folder `to` hold exactly the files of the manifest, all durable. It fetches only
-    /// those that are neither there nor in the folder `current`. Most files of a shard stay the same
-    /// from one export to the next.
+    /// those that are neither there nor in the folder `current`. Most files of a shard stay the
+    /// same from one export to the next.
     pub(crate) async fn copy(
         &self,
         disk: &dyn Disk,

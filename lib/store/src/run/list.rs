@@ -1,8 +1,8 @@
 //! The runs of one tenant and content, sorted by period, and within a period by age.
 //!
-//! Stored series add four runs a day to each shard that has one of them, however few they are. So the
-//! descriptions of their old runs are packed (decision 0127). A read of old times unpacks the list,
-//! and the writer drops that copy when it plans its next jobs.
+//! Stored series add four runs a day to each shard that has one of them, however few they are. So
+//! the descriptions of their old runs are packed (decision 0127). A read of old times unpacks the
+//! list, and the writer drops that copy when it plans its next jobs.
 
 use std::sync::{Arc, OnceLock};
 

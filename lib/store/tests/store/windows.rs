@@ -25,7 +25,8 @@ use crate::support::{RunningStore, batch_of, midnight};
 const SHARD: ShardId = ShardId(0);
 /// The width of the windows in most tests.
 const WIDTH: Millis = Millis::from_secs(10);
-/// The 31st of January. The data begins on the last day of a month, since rollups are made by month.
+/// The 31st of January. The data begins on the last day of a month, since rollups are made by
+/// month.
 const START: Timestamp = midnight(30);
 const GROUPS: u8 = 3;
 

@@ -94,8 +94,8 @@ impl Peaks {
 }
 
 impl Findings {
-    /// Takes one measurement of a request, which may have `extra_bytes` beyond the allowance without
-    /// being charged. Returns whether the request has to be measured again.
+    /// Takes one measurement of a request, which may have `extra_bytes` beyond the allowance
+    /// without being charged. Returns whether the request has to be measured again.
     pub(super) fn needs_repeat(&mut self, request: &str, peaks: Peaks, extra_bytes: usize) -> bool {
         let limit_bytes = ALLOWANCE_BYTES + extra_bytes;
         let line = format!(

@@ -2,8 +2,8 @@
 //! `testing/benchmarks/load-generator/recordings` has them.
 //!
 //! Encoders differ in the order of fields and in which empty fields they write. All recordings have
-//! the same spans: those of a [`Generator`](tributary_traffic::spans::Generator) with the default shape and the seed
-//! [`SEED`].
+//! the same spans: those of a [`Generator`](tributary_traffic::spans::Generator) with the default
+//! shape and the seed [`SEED`].
 
 use std::collections::HashMap;
 use std::io::Read;

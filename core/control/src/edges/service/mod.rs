@@ -422,8 +422,8 @@ impl<'a> EdgeService<'a> {
         if state.edges.get(&id) == Some(&member) {
             return Ok(());
         }
-        // The cluster forgets the earlier data folders that have signed off. A stolen edge would leave
-        // their producers open.
+        // The cluster forgets the earlier data folders that have signed off. A stolen edge would
+        // leave their producers open.
         let is_replaced = |(known_id, known): &(&String, &EdgeMember)| {
             known.name == member.name && known.signed_off.is_some() && **known_id != id
         };

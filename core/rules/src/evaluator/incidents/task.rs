@@ -246,7 +246,8 @@ impl IncidentTask {
             Work::Replay(_) => false,
         };
         let mut source = context.source.clone();
-        // Without a gap, the services of a shard that has been lost since would seem to have stopped.
+        // Without a gap, the services of a shard that has been lost since would seem to have
+        // stopped.
         if self.has_all_shards {
             source = source.needing_all_shards();
         }

@@ -106,7 +106,8 @@ fn list<'a>(names: impl Iterator<Item = &'a String>) -> String {
     }
 }
 
-/// Returns the alerts that are new, have to be repeated or have ended, and notes that they are sent.
+/// Returns the alerts that are new, have to be repeated or have ended, and notes that they are
+/// sent.
 fn take_due(
     sent: &mut Sent,
     firing: BTreeMap<(Tenant, String), Notification>,

@@ -1,5 +1,5 @@
-//! The escapes of JSON inside a text. Prompts are usually JSON in a string, where `josé@example.com`
-//! may be written as `jos\u00e9@example.com`.
+//! The escapes of JSON inside a text. Prompts are usually JSON in a string, where
+//! `josé@example.com` may be written as `jos\u00e9@example.com`.
 //!
 //! JSON inside JSON, as in the arguments of a tool call, doubles the backslashes. So an escape
 //! begins with any number of them.

@@ -1,8 +1,8 @@
 //! An edge's memory of recent model calls, by which it recognises further spans of a call.
 //!
 //! A request claims its calls while it is read, so that a request beside it finds them. If it is
-//! refused later, its claims are undone, and the next span of each call counts it: usually the retry.
-//! The memory is not saved: the journal has only the decisions.
+//! refused later, its claims are undone, and the next span of each call counts it: usually the
+//! retry. The memory is not saved: the journal has only the decisions.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU32;

@@ -2,9 +2,9 @@
 //!
 //! Tokio runs its tasks in the order in which they were woken. A request needs several wakeups: of
 //! its connection, of the journal, and of its connection again. With 50 busy connections, each of
-//! these would wait for all 50. So a *busy* connection, one that has used more than its allowance of
-//! CPU time, waits here for a permit. There are as many permits as threads, which keeps all threads at
-//! work and Tokio's queues short.
+//! these would wait for all 50. So a *busy* connection, one that has used more than its allowance
+//! of CPU time, waits here for a permit. There are as many permits as threads, which keeps all
+//! threads at work and Tokio's queues short.
 //!
 //! Going back to Tokio's queue wakes another thread, which costs as much as counting 100 spans. So
 //! no connection waits while all of them together have little to do, and one that wakes itself is

@@ -1,5 +1,5 @@
-//! A summary of what each tenant has in a shard, by which a query skips the shards that have nothing
-//! for it (decision 0125).
+//! A summary of what each tenant has in a shard, by which a query skips the shards that have
+//! nothing for it (decision 0125).
 //!
 //! It only grows while the shard is open, so all views share it. It may claim data that is gone,
 //! but never lacks any.

@@ -15,8 +15,8 @@ use tributary_time::{Millis, Timestamp};
 
 use crate::family::{Day, TimePartition};
 
-/// The number of samples, by tenant and start of the month. Each batch changes it, so versions share
-/// their nodes: a copy of all tenants and months would cost more with each month.
+/// The number of samples, by tenant and start of the month. Each batch changes it, so versions
+/// share their nodes: a copy of all tenants and months would cost more with each month.
 pub(crate) type IngestedSamples = RedBlackTreeMapSync<(Tenant, Timestamp), u64>;
 
 /// The number of samples in a batch, by day. Most batches have one day only.

@@ -205,8 +205,9 @@ impl View {
         self.layouts(tenant).map(move |(id, layout)| (last_used(id), layout))
     }
 
-    /// A hash of the last batch of each live producer and of the cutoffs. Replicas that have applied
-    /// the same number of entries have diverged if it differs. It reads nothing from the disk.
+    /// A hash of the last batch of each live producer and of the cutoffs. Replicas that have
+    /// applied the same number of entries have diverged if it differs. It reads nothing from the
+    /// disk.
     pub fn state_digest(&self) -> u64 {
         let mut hash = Xxh3Default::new();
         // The live producers come first.

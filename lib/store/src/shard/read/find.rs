@@ -3,8 +3,8 @@
 //!
 //! The result may contain groups without data in the range, and groups that do not match: which
 //! field an `exported_…` label stands for depends on the group's other labels, and the few groups
-//! of one service are not narrowed down further. A caller that needs exact matches checks the labels
-//! itself.
+//! of one service are not narrowed down further. A caller that needs exact matches checks the
+//! labels itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

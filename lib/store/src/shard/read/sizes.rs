@@ -1,5 +1,5 @@
-//! The disk space of a shard's data, by tenant and by day. It follows from the catalogue, so no rows
-//! are read.
+//! The disk space of a shard's data, by tenant and by day. It follows from the catalogue, so no
+//! rows are read.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;

@@ -344,8 +344,8 @@ impl ShardService {
         self.unavailable(error)
     }
 
-    /// Lets the writer work while the head is far too large. Returns an error if the last checkpoint
-    /// failed.
+    /// Lets the writer work while the head is far too large. Returns an error if the last
+    /// checkpoint failed.
     async fn apply_backpressure(&mut self) -> Result<(), ShardError> {
         while self.is_head_full() && self.retry.is_none() {
             self.begin_work().await;

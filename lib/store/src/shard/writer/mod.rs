@@ -250,7 +250,8 @@ impl Writer {
         if jobs.is_empty() && self.sums_operations {
             jobs = schedule.operation_jobs(&self.deletes, is_allowed);
         }
-        // A merge in progress will replace runs that these jobs name, and is followed by a new plan.
+        // A merge in progress will replace runs that these jobs name, and is followed by a new
+        // plan.
         self.jobs = if self.merge.is_some() { VecDeque::new() } else { jobs.into() };
         self.cleared = cleared;
     }

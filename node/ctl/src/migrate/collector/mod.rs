@@ -1,5 +1,6 @@
-//! Converts the configuration of a Collector. One span metrics connector, with the processors before
-//! and after it, becomes the tenant's file. The OTLP receiver and exporters become the edge's.
+//! Converts the configuration of a Collector. One span metrics connector, with the processors
+//! before and after it, becomes the tenant's file. The OTLP receiver and exporters become the
+//! edge's.
 
 mod connector;
 mod edge;

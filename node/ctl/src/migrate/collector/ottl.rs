@@ -1,5 +1,5 @@
-//! The few forms of the OpenTelemetry Transformation Language (OTTL) that a tenant's span processing
-//! can express. All functions return `None` for anything else.
+//! The few forms of the OpenTelemetry Transformation Language (OTTL) that a tenant's span
+//! processing can express. All functions return `None` for anything else.
 
 use regex::escape;
 use tributary_model::{Replacement, SpanFilter, SpanKind, SpanProcessing};

@@ -52,7 +52,8 @@ impl<'a> Pipelines<'a> {
         pipeline.names(role).filter_map(settings).collect()
     }
 
-    /// The processors that data has passed at the end of a pipeline, also before a `forward` connector.
+    /// The processors that data has passed at the end of a pipeline, also before a `forward`
+    /// connector.
     pub(super) fn processors_up_to(&self, last: Pipeline<'a>) -> Vec<Component<'a>> {
         let earlier = |pipeline: &Pipeline<'a>| {
             let forward =

@@ -137,7 +137,8 @@ impl State {
                 Some(batch.watermark_ms)
             }
             ProducerMessage::Watermark { watermark_ms, .. } => {
-                // Only a watermark without a batch goes back, and only after a large step of a clock.
+                // Only a watermark without a batch goes back, and only after a large step of a
+                // clock.
                 if *watermark_ms > i64::MIN && !is_forgotten {
                     producer
                         .promised_ms
