@@ -9,7 +9,7 @@ use prost::Message;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use tonic::Code;
 use tributary_edge::Options as EdgeOptions;
@@ -681,4 +681,20 @@ async fn whole_requests_that_get_an_error_are_among_the_tenants_rejections() {
     assert_eq!(rejected.into_iter().collect::<Vec<_>>(), expected);
     assert_eq!(rig.metrics().bodies.used.get(), 0);
     rig.stop().await;
+}
+
+#[tokio::test]
+async fn the_address_of_a_proxy_is_not_taken_for_that_of_the_sender() {
+    let (report, mut senders) = mpsc::unbounded_channel();
+    let rig = Rig::start_with_hook(Options::default(), Hook::ReportsSender(report)).await;
+    let body = spans(&[0]).encode_to_vec();
+    for (header, expected) in [
+        (("User-Agent", "an SDK"), Some(rig.http.ip())),
+        (("X-Forwarded-For", "192.0.2.7"), None),
+        (("Forwarded", "for=192.0.2.7"), None),
+    ] {
+        let reply = send(rig.http, "POST /v1/traces", &[PROTOBUF, header], &body).await;
+        assert_eq!(reply.status, 200);
+        assert_eq!(senders.recv().await, Some(expected), "{header:?}");
+    }
 }

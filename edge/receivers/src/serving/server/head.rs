@@ -4,10 +4,12 @@
 //! still. Neither is counted against a limit. So a call keeps copies of the few fields that it
 //! reads, and the rest is freed at once.
 
-use http::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, EXPECT, HeaderName, ORIGIN};
+use http::header::{
+    AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, EXPECT, FORWARDED, HeaderName, ORIGIN,
+};
 use http::{HeaderMap, HeaderValue, Method, Request, Uri};
 
-const KEPT_HEADERS: [HeaderName; 9] = [
+const KEPT_HEADERS: [HeaderName; 11] = [
     CONTENT_TYPE,
     CONTENT_ENCODING,
     HeaderName::from_static("grpc-encoding"),
@@ -17,6 +19,8 @@ const KEPT_HEADERS: [HeaderName; 9] = [
     HeaderName::from_static("x-api-key"),
     ORG_ID,
     TENANT_ID,
+    FORWARDED,
+    HeaderName::from_static("x-forwarded-for"),
 ];
 const ORG_ID: HeaderName = HeaderName::from_static("x-scope-orgid");
 const TENANT_ID: HeaderName = HeaderName::from_static("x-tenant-id");

@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::iter;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::body::Body;
@@ -56,6 +56,8 @@ pub(crate) enum Hook {
     Panics,
     /// The request waits for a permit of the semaphore.
     Waits(Arc<Semaphore>),
+    /// The address of the request's sender is sent to the channel.
+    ReportsSender(mpsc::UnboundedSender<Option<IpAddr>>),
 }
 
 struct HookedEdge(Hook, EdgeHandle);
@@ -68,6 +70,10 @@ impl Consumer for HookedEdge {
     fn prepare(&self, request: ExportRequest) -> Result<Prepared<'_>, IngestError> {
         match &self.0 {
             Hook::Passes => self.1.prepare(request),
+            Hook::ReportsSender(senders) => {
+                senders.send(request.sender).unwrap();
+                self.1.prepare(request)
+            }
             Hook::Panics => panic!("a panic for the test"),
             Hook::Waits(gate) => {
                 let commit = Box::pin(async {
