@@ -55,7 +55,8 @@ export type TemplateList = { templates: Array<SpanNameTemplate>, };
 
 export type ClusterHealth = { level: HealthLevel,
 /**
- * Whether all writes succeed. A cluster is then unhealthy only because of its data.
+ * Whether all writes succeed. If they do and the cluster is still unhealthy, the reason is
+ * missing data or diverged replicas.
  */
 accepts_writes: boolean,
 /**
@@ -67,7 +68,8 @@ export type HealthLevel = "healthy" | "degraded" | "unhealthy";
 
 export type BackupSummary = { url: string,
 /**
- * The backup has all that the shards had stored at this time.
+ * The time up to which the backup is complete: it contains everything that the shards had
+ * stored by then. It is null until every shard is in the backup.
  */
 complete_ms: number | null, pending_shards: number, verified_ms: number | null, };
 
@@ -87,11 +89,13 @@ disk_latency_ms: number | null,
  */
 slow_cause: string | null,
 /**
- * The cores to which the link is broken or loses packets, each with the core that relays.
+ * The other cores to which this core's network link is broken or loses many packets. Each is
+ * mapped to the core that relays the traffic, or to null if none does.
  */
 faulty_links: { [key in string]: string | null },
 /**
- * Whether the core's data folder has gone back in time, and is not yet copied again.
+ * Whether the core's data folder has reverted to an earlier state, and its data has not yet
+ * been copied from the other cores again.
  */
 reverted: boolean, };
 
@@ -103,7 +107,7 @@ export type EdgeLinkSummary = {
  */
 transport: string, round_trip_ms: number,
 /**
- * The bytes since the edge has started.
+ * The bytes sent over the link since the edge started.
  */
 sent_bytes: number, received_bytes: number,
 /**
@@ -111,13 +115,15 @@ sent_bytes: number, received_bytes: number,
  */
 has_backlog: boolean,
 /**
- * How long that backlog will last at its present rate. It is null unless it shrinks.
+ * The estimated seconds until the edge has sent its backlog, at the present rate. It is null
+ * unless the backlog is shrinking.
  */
 catch_up_s: number | null, };
 
 export type EdgeSummary = { name: string, region: string, id: string, connected: boolean,
 /**
- * When the edge has ended after sending all its data.
+ * When the edge shut down after sending all its data. It is null if the edge is running, or
+ * stopped in another way.
  */
 signed_off_ms: number | null, core: string, complete_to_ms: number | null,
 /**
@@ -133,11 +139,13 @@ behind: boolean, waiting_messages: number, waiting_bytes: number,
  */
 clock_offset_ms: number | null,
 /**
- * It is null for an edge of release 0.1.0, and for the edge of a core.
+ * The edge's connection to its core. It is null for an edge of release 0.1.0, and for the edge
+ * that is built into a core.
  */
 link: EdgeLinkSummary | null,
 /**
- * It is null for an edge that has joined before format level 2, and has not got one since.
+ * The limits on what the edge may send: its tenants, required labels and maximum rate. It is
+ * null for an edge that joined before format level 2 and has not been given a scope since.
  */
 scope: ScopeSummary | null, };
 
@@ -147,11 +155,12 @@ export type ReplicaSummary = { node: string, name: string, entries: number, curr
 
 export type ScopeSummary = {
 /**
- * It is null for all tenants.
+ * The tenants for which the edge may send data. Null means all tenants.
  */
 tenants: Array<string> | null, labels: { [key in string]: string },
 /**
- * In bytes per second.
+ * The maximum rate at which a core accepts data from the edge, in bytes per second after
+ * decompression.
  */
 max_rate: number, };
 
@@ -161,7 +170,8 @@ export type ShardSummary = { shard: number, leader: string | null, entries: numb
  */
 write_problem: string | null, moving: boolean,
 /**
- * Whether replicas differ that have applied the same entries.
+ * Whether replicas of the shard hold different data although they have applied the same log
+ * entries.
  */
 diverged: boolean, bytes: number, bytes_to_copy: number, replicas: Array<ReplicaSummary>, };
 
@@ -169,15 +179,18 @@ export type EdgeList = { edges: Array<EdgeSummary>, };
 
 export type IncidentList = {
 /**
- * Ongoing ones come first, and then the latest. Withdrawn ones are listed too.
+ * The incidents: ongoing ones first, and then the others from newest to oldest. Withdrawn
+ * incidents are listed too.
  */
 incidents: Array<Incident>,
 /**
- * With an id, the changes of that incident, the largest first.
+ * The changes of the incident that the parameter `id` selects, the largest first. The list is
+ * empty without that parameter.
  */
 changes: Array<Change>,
 /**
- * With an id, the severity of its alert, if one was sent.
+ * The severity of the alert for the incident that the parameter `id` selects. It is null
+ * without that parameter, or if no alert was sent.
  */
 severity: string | null, examination: Examination, };
 
@@ -195,7 +208,8 @@ within?: string,
  */
 isDerived?: boolean,
 /**
- * The range of `bad`, which is an estimate if the threshold lies inside a fine bucket.
+ * The lower bound of `bad`, which is an estimate if the latency threshold lies inside a
+ * histogram bucket. `badAtMost` is the upper bound.
  */
 badAtLeast?: number, badAtMost?: number, };
 
@@ -207,7 +221,7 @@ export type SlowQueryList = {
  */
 thresholdSeconds: number | null,
 /**
- * The last is listed first.
+ * The recorded slow queries, the most recent first.
  */
 queries: Array<SlowQuery>, };
 
@@ -231,7 +245,8 @@ prefix: string, calls: string, latency: string, unitMs: number, service: string,
 
 export type ServerSettings = { otlpHttpPort: number, otlpGrpcPort: number, traceUrl: string, logsUrl: string, names: MetricNames, functions: Array<string>,
 /**
- * If the server is an edge, the sentence which says that it shows only its own data.
+ * A notice for the web UI that this server is an edge and shows only its own data. It is null
+ * on other servers.
  */
 edgeView: string | null, };
 
@@ -244,19 +259,24 @@ export type Targets = { activeTargets: Array<ActiveTarget>,
 droppedTargets: [], droppedTargetCounts: { [key in string]: number }, };
 
 /**
- * All times are in milliseconds. For traffic, the counts are those of all requests.
+ * The labels that account for a change in a service's failures, latency or traffic, found by
+ * comparing the period of the change with an earlier one. `count` and `earlierCount` are the
+ * failed or slow requests with these labels, or all requests with them for a change in traffic.
+ * All times are in milliseconds.
  */
 export type Cause = { kind: ChangeKind, start: number, end: number, earlierStart: number, earlierEnd: number, slowerThanMs?: number,
 /**
- * Empty if the change is everywhere.
+ * The labels that select the affected requests. There are none if the change is not limited to
+ * particular labels.
  */
 labels: Labels,
 /**
- * Further labels that all these requests have.
+ * Further labels that all requests selected by `labels` have in common.
  */
 implied: Labels,
 /**
- * Labels that only the failures have.
+ * The labels that tell how the failed requests ended, such as a status code or an exception
+ * type.
  */
 outcome: Labels,
 /**
@@ -264,8 +284,9 @@ outcome: Labels,
  */
 share: number, count: number, requests: number, earlierCount: number, earlierRequests: number,
 /**
- * The mean durations of all these requests. If their labels are new, the earlier one is that
- * of their operation.
+ * For a change in latency, the mean duration of the requests selected by `labels`.
+ * `earlierMeanMs` is their mean in the earlier period. If the labels did not occur then, it is
+ * the earlier mean of their operation, or else of all requests.
  */
 meanMs?: number, earlierMeanMs?: number,
 /**
@@ -273,23 +294,25 @@ meanMs?: number, earlierMeanMs?: number,
  */
 isEstimated: boolean,
 /**
- * All of it as a sentence.
+ * A description of the cause as a sentence.
  */
 text: string, };
 
 export type ChangeKind = "failures" | "slow" | "traffic" | "stopped";
 
 /**
- * What a change has cost, beyond the usual.
+ * The impact of a change or an incident: the failures, added latency and lost traffic compared
+ * with the usual level.
  */
 export type Impact = { failedRequests: number, addedSeconds: number,
 /**
- * The requests that usually would have come.
+ * The number of requests that would usually have arrived, but did not.
  */
 missingRequests: number, };
 
 /**
- * All times are in milliseconds.
+ * A period in which spans may be missing because an edge was lagging or silent. All times are in
+ * milliseconds.
  */
 export type Gap = {
 /**
@@ -299,7 +322,8 @@ region: string, since: number, until: number, };
 
 export type Explanation = {
 /**
- * How far back the same range has data, in milliseconds: a week, a day or an hour.
+ * How far back the earlier period for comparisons lies, in milliseconds. Unless the request
+ * gives an offset, it is a week, a day or an hour, depending on where there is data.
  */
 offset: number | null,
 /**
@@ -309,8 +333,8 @@ requests: number, incidents: Array<Incident>, causes: Array<Cause>, };
 
 export type Heatmap = {
 /**
- * The bounds of the rows, one more than there are rows. They reach from the fastest request to
- * the slowest.
+ * The latency bounds of the heatmap's rows, in milliseconds. There is one more bound than
+ * there are rows, and they cover the fastest request to the slowest.
  */
 boundsMs: Array<number>,
 /**
@@ -327,29 +351,33 @@ export type Change = {
  */
 incident: string, service: string,
 /**
- * `None` for the service's own requests.
+ * The service or dependency that was called, if the change is in outgoing calls. It is null
+ * for a change in the service's own requests.
  */
 callee: string | null,
 /**
- * `None` stands for all environments, or all regions.
+ * The deployment environment of the change. Null means all environments, as a null `region`
+ * means all regions.
  */
 environment: string | null, region: string | null, kind: ChangeKind, since: number,
 /**
- * `None` while it goes on.
+ * When the change ended. It is null while the change is ongoing.
  */
 until: number | null,
 /**
- * The figure since its start, and before: a share of failures, a mean in milliseconds, or
- * requests per second.
+ * The measured value since the change began, whose baseline is `usual`. Depending on `kind`,
+ * it is the share of failed requests, the mean duration in milliseconds, or requests per
+ * second.
  */
 now: number, usual: number, impact: Impact, };
 
 /**
- * All times are in milliseconds.
+ * An automatically detected problem: related changes in the failures, latency or traffic of one or
+ * more services. All times are in milliseconds.
  */
 export type Incident = { id: string,
 /**
- * The service in which it arises, or at whose calls.
+ * The service in which the incident originates, or whose calls to a dependency are the origin.
  */
 service: string,
 /**
@@ -358,39 +386,41 @@ service: string,
  */
 root: string, rootKind: PeerKind, kind: ChangeKind,
 /**
- * Whether it has built up over hours.
+ * Whether the incident has built up gradually over hours.
  */
 isDrift: boolean,
 /**
- * Whether many services have changed together, without a root among them.
+ * Whether many services have changed at the same time, and none of them is the root cause.
  */
 isWidespread: boolean, state: IncidentState, since: number,
 /**
- * `None` while it goes on.
+ * When the incident ended. It is null while the incident is ongoing.
  */
 until: number | null,
 /**
- * The time up to which the data had been examined when it was found.
+ * The time up to which the data had been examined when the incident was detected.
  */
 foundAt: number,
 /**
- * `None` if it shows only in all environments together. Spans without one have the empty name.
+ * The deployment environment in which the incident is visible. It is null if the incident is
+ * visible only in the total of all environments, and empty for spans without an environment.
  */
 environment: string | null,
 /**
- * The regions in which it shows. There are none if it shows only in all together.
+ * The regions in which the incident is visible. The list is empty if it is visible only in the
+ * total of all regions.
  */
 regions: Array<string>,
 /**
- * All services that it affects.
+ * All services that the incident affects.
  */
 services: Array<string>,
 /**
- * The caller and the callee of each call along which it spreads.
+ * The calls along which the incident spreads, each as a pair of caller and callee.
  */
 calls: Array<[string, string]>, impact: Impact, text: string,
 /**
- * What was corrected after it had been found, the latest last.
+ * The corrections made to the incident since it was detected, the oldest first.
  */
 revisions: Array<Revision>, };
 
@@ -405,15 +435,16 @@ export type CallSummary = { caller: string, callee: string, callerKind: PeerKind
 peers: Array<string>, changes: Array<Change>, };
 
 /**
- * All times are in milliseconds.
+ * The services, the calls between them and the incidents in a time range. All times are in
+ * milliseconds.
  */
 export type Overview = { start: number, end: number, step: number, completeTo: number,
 /**
- * Those that overlap the range: ongoing ones first, and then by their impact.
+ * The incidents that overlap the time range: ongoing ones first, and then by their impact.
  */
 incidents: Array<Incident>,
 /**
- * Those with a change come first.
+ * The services. Those with a detected change come first.
  */
 services: Array<Service>, calls: Array<CallSummary>, };
 
@@ -424,20 +455,24 @@ export type Service = { service: string, requests: number,
  */
 seenSpans: number, failures: number, p95Ms: number | null,
 /**
- * The requests in each step, their failures, and their mean duration.
+ * The number of requests in each time step. `failureCounts` and `meansMs` have the failures
+ * and the mean duration for the same steps.
  */
 counts: Array<number>, failureCounts: Array<number>, meansMs: Array<number | null>, changes: Array<Change>, };
 
 /**
- * How far incidents have been searched. All times are in milliseconds.
+ * The progress of incident detection: which data has been examined for incidents. All times are in
+ * milliseconds.
  */
 export type Examination = {
 /**
- * Earlier data was not examined, or its records have expired.
+ * The start of the examined period. Earlier data was not examined, or its incident records
+ * have expired.
  */
 examinedFrom: number,
 /**
- * The time up to which the present has been examined. `None` before the first step.
+ * The time up to which live data has been examined. It is null until detection has run for the
+ * first time.
  */
 examinedTo: number | null,
 /**
@@ -445,11 +480,11 @@ examinedTo: number | null,
  */
 checkedAt: number | null,
 /**
- * The start and the end of each period with such data that is not examined yet.
+ * The start and the end of each period whose late-arriving data has not been examined yet.
  */
 pending: Array<[number, number]>,
 /**
- * The times in the range in which an edge was lagging or silent.
+ * The periods within the requested range in which an edge was lagging or silent.
  */
 missingData: Array<Gap>, problem: string | null, };
 
@@ -468,7 +503,8 @@ export type PeerKind = "service" | "database" | "queue" | "model" | "host";
  */
 export type PlanStep = { depth: number, text: string,
 /**
- * The number of a scan, which its read in the report has too.
+ * If the step reads data, the number of its scan. The matching entry in the query report's
+ * `reads` has the same `scan`.
  */
 scan?: number, };
 
@@ -502,7 +538,8 @@ windows: number, fiveMinuteSums: number, hourSums: number, minuteRollups: number
 samples: number, };
 
 /**
- * A kind of work or waiting. Its spans have its name.
+ * A phase of a query's execution: a kind of work or waiting whose time is measured. The spans that
+ * trace a phase are named after it.
  */
 export type Phase = "wait_for_slot" | "wait_for_memory" | "parse" | "select" | "open" | "find" | "read" | "read_from_core" | "merge" | "evaluate" | "sort" | "delete" | "encode" | "send";
 
@@ -532,7 +569,7 @@ counts: ReadCounts,
  */
 reads: Array<ReadReport>,
 /**
- * The number of further reads.
+ * The number of reads that are omitted from `reads`, which lists only the slowest.
  */
 omittedReads: number, };
 
@@ -554,19 +591,20 @@ scan?: number,
  */
 source?: string,
 /**
- * Why label sets were read.
+ * Why the span metrics were read from individual label sets instead of from aggregates alone.
  */
 reason?: string,
 /**
- * The label that the query needs and the aggregates lack, if that is the reason.
+ * The label that the query needs and the aggregates lack, if that is why label sets were read.
  */
 label?: string, seconds: number,
 /**
- * These phases run in several tasks, so they may overlap.
+ * The seconds that the read spent in each phase. The phases run concurrently, so their times
+ * may overlap.
  */
 phases: { [key in Phase]?: number }, counts: ReadCounts,
 /**
- * The parts that other cores have read. They are included in `counts`.
+ * The parts of this read that other cores performed. They are included in `counts`.
  */
 otherCores: Array<CoreReport>, };
 
@@ -576,11 +614,13 @@ export type SlowQuery = { endedMs: number,
  */
 outcome: string, report: QueryReport,
 /**
- * The path of the request, or the work of the evaluator, such as a rule group.
+ * Where the query came from: the path of the HTTP request, or the background task that ran it,
+ * such as a rule group.
  */
 origin: string,
 /**
- * The PromQL, or what else selects the data. It may be empty.
+ * The PromQL expression, or whatever else selects the data in a request without one. It may be
+ * empty.
  */
 query: string, startMs?: number,
 /**
