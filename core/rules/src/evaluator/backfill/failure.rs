@@ -29,7 +29,9 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    /// Whether the same chunk may succeed once the cluster has recovered.
+    /// Whether a backfill has failed because the store could not be read, or a write to a shard can
+    /// be retried. The same chunk of evaluation times may then succeed once the cluster has
+    /// recovered.
     pub(super) fn is_fault_of_cluster(&self) -> bool {
         match self {
             Failure::Write(WriteError::Shard(error)) => error.is_retryable(),

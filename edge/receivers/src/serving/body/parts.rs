@@ -93,7 +93,8 @@ impl Body {
         }
     }
 
-    /// The body's length according to the request's head.
+    /// The `Content-Length` of an HTTP/1 body. It is `None` if the request has no such header, and
+    /// always for HTTP/2 and for a refused body.
     pub(crate) fn declared_len(&self) -> Option<u64> {
         match &self.stream {
             BodyStream::Http1(body) => body.size_hint().exact(),

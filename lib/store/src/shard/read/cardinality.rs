@@ -21,7 +21,7 @@ use crate::shard::model::view::View;
 pub struct Cardinality {
     /// Groups of span metrics, by the names of their [`Field`](tributary_model::Field)s.
     pub groups: Members,
-    /// Series of samples, by their labels.
+    /// Statistics of one day's series of samples: their number, and the values of each label name.
     pub series: Members,
 }
 

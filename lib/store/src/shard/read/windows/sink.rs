@@ -21,7 +21,8 @@ pub(super) struct Sink<'s, V> {
     from: Timestamp,
     needs_buckets: bool,
     cutoffs: RetentionCutoffs,
-    /// Windows that end at this time or before belong to a coarser tier than that of their run.
+    /// The retention cutoff of the run's tier. Windows that end at or before it are passed to the
+    /// visitor with their times rounded to the coarser tier, as if they were downsampled already.
     coarser_to: Timestamp,
 }
 
