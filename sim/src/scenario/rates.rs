@@ -55,9 +55,7 @@ impl World {
     }
 
     async fn delete(&self, tenant: &str, label: &str, value: &str, range: TimeRange) {
-        let [from_ms, to_ms] = [range.from, range.to].map(Timestamp::as_ms);
-        let period = format!("TimeRange {{ from_ms: {from_ms}, to_ms: {to_ms} }}");
-        self.trace.event(format_args!("{tenant}: {label}={value} is deleted in {period}"));
+        self.trace.event(format_args!("{tenant}: {label}={value} is deleted in {range:?}"));
         let matchers = vec![Matcher::new(label, MatchOp::Equal, value).expect("it is no pattern")];
         let request = DeleteRequest {
             id: DeleteId(between(0..u64::MAX).into()),
