@@ -331,7 +331,9 @@ impl Senders {
             () = shutdown.requested() => return,
             shards = self.shards.count() => shards,
         };
-        let create = |shard| {
+        let mut channels = Vec::with_capacity(shards.into());
+        let mut running = FuturesUnordered::new();
+        for shard in 0..shards {
             let (latest_in, latest) = watch::channel(Latest::default());
             let sender = ShardSender {
                 shard: ShardId(shard),
@@ -352,9 +354,9 @@ impl Senders {
                 damage_report: self.damage_report.take(),
                 reported_losses: ReportedLosses::new(self.files.clone(), &self.dir, ShardId(shard)),
             };
-            (latest_in, Task::spawn("a shard sender", sender.run(shutdown.clone())))
-        };
-        let (channels, mut running): (_, FuturesUnordered<_>) = (0..shards).map(create).unzip();
+            channels.push(latest_in);
+            running.push(Task::spawn("a shard sender", sender.run(shutdown.clone())));
+        }
         // The sequencer has only ended by now if a shutdown was requested.
         let _ = connect.send(channels);
         let mut finished = Vec::new();

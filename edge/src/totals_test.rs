@@ -181,8 +181,8 @@ fn groups_without_spans_and_other_tenants_are_not_shown() {
     let idle = world.intern(&tenant, "never merged");
     world.count(&other, &names(0..10), 10);
     world.count(&tenant, &names(10..12), 10);
-    let shown = |world: &mut World| world.walk(|_| {}).into_iter().map(|(name, _)| name);
-    assert!(shown(&mut world).eq(names(10..12)));
+    let shown = world.walk(|_| {}).into_iter().map(|(name, _)| name);
+    assert!(shown.eq(names(10..12)));
     assert_eq!(world.page(&other, None).rows.len(), 10);
     assert!(world.groups.read().is_known(idle.slot));
 }

@@ -449,14 +449,15 @@ mod tests {
     #[test]
     fn edges_with_one_configuration_spread_over_cores_and_time() {
         let cores: Vec<_> = (1..=5).map(|core| format!("core-{core}:7443")).collect();
-        let choose = |edge| {
-            let name = format!("edge-{edge}");
-            let mut config = Config::default();
-            spread_flushes(&name, &mut config);
-            config.link.cores = cores.clone();
-            (CoreList::new(name, &config, &[]).in_order(&[]).quic.remove(0), config.edge.grace)
-        };
-        let edges: Vec<_> = (0..200).map(choose).collect();
+        let edges: Vec<_> = (0..200)
+            .map(|edge| {
+                let name = format!("edge-{edge}");
+                let mut config = Config::default();
+                spread_flushes(&name, &mut config);
+                config.link.cores = cores.clone();
+                (CoreList::new(name, &config, &[]).in_order(&[]).quic.remove(0), config.edge.grace)
+            })
+            .collect();
         for (fifth, core) in (0..).zip(&cores) {
             let on_core = edges.iter().filter(|(first, _)| first == core).count();
             let in_fifth =

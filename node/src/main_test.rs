@@ -48,31 +48,32 @@ fn describe(command: &Command, name: &str, shared: &[String], text: &mut String)
 }
 
 fn rows(command: &Command) -> Vec<String> {
-    let row = |argument: &Arg| {
-        let mut help = argument.get_help().map(|help| format!("{help}.")).unwrap_or_default();
-        if argument.get_action().takes_values() {
-            let values: Vec<_> = argument
-                .get_possible_values()
-                .iter()
-                .map(|value| format!("`{}`", value.get_name()))
-                .collect();
-            if !values.is_empty() {
-                help += &format!(" Values: {}.", values.join(", "));
-            }
-            if let Some(default) = argument.get_default_values().first() {
-                help += &format!(" Default: `{}`.", default.display());
-            }
-        }
-        if let Some(variable) = argument.get_env() {
-            help += &format!(" Environment variable: `{}`.", variable.display());
-        }
-        format!("| `{argument}` | {} |\n", help.trim())
-    };
     command
         .get_arguments()
         .filter(|argument| !argument.is_hide_set() && argument.get_id() != "help")
         .map(row)
         .collect()
+}
+
+fn row(argument: &Arg) -> String {
+    let mut help = argument.get_help().map(|help| format!("{help}.")).unwrap_or_default();
+    if argument.get_action().takes_values() {
+        let values: Vec<_> = argument
+            .get_possible_values()
+            .iter()
+            .map(|value| format!("`{}`", value.get_name()))
+            .collect();
+        if !values.is_empty() {
+            help += &format!(" Values: {}.", values.join(", "));
+        }
+        if let Some(default) = argument.get_default_values().first() {
+            help += &format!(" Default: `{}`.", default.display());
+        }
+    }
+    if let Some(variable) = argument.get_env() {
+        help += &format!(" Environment variable: `{}`.", variable.display());
+    }
+    format!("| `{argument}` | {} |\n", help.trim())
 }
 
 fn table(rows: &[String]) -> String {

@@ -159,13 +159,14 @@ impl World {
 
     /// Number of errors that were counted with a reason.
     fn errors(&self, reason: &str) -> f64 {
-        let matches = |m: &tributary_runtime::Metric| {
-            m.name.contains("refused") && m.labels.iter().any(|(_, value)| value == reason)
-        };
         let metrics = self.api.metrics().collect();
-        let samples =
-            metrics.iter().filter(|m| matches(m)).flat_map(tributary_runtime::Metric::samples);
-        samples.map(|sample| sample.value).sum()
+        metrics
+            .iter()
+            .filter(|metric| metric.name.contains("refused"))
+            .filter(|metric| metric.labels.iter().any(|(_, value)| value == reason))
+            .flat_map(tributary_runtime::Metric::samples)
+            .map(|sample| sample.value)
+            .sum()
     }
 }
 
@@ -439,12 +440,14 @@ async fn delete_keeps_the_spans_before_its_start_but_not_a_sample_at_its_start()
     let world = World::start().await;
     // The window that ends at `start` has one span, the next has two, and the third has four.
     let start = world.now.as_secs() - 20;
-    let span = |(id, window): (usize, i64)| {
+    let mut spans = Vec::new();
+    for (id, window) in [0_i64, 1, 1, 2, 2, 2, 2].into_iter().enumerate() {
         let ns = ((start + window) * 1_000_000_000 - 500_000_000).to_string();
         let id = format!("{:016x}", id + 1);
-        json!({ "spanId": id, "name": "pay", "startTimeUnixNano": ns, "endTimeUnixNano": ns })
-    };
-    let spans: Vec<_> = [0, 1, 1, 2, 2, 2, 2].into_iter().enumerate().map(span).collect();
+        spans.push(
+            json!({ "spanId": id, "name": "pay", "startTimeUnixNano": ns, "endTimeUnixNano": ns }),
+        );
+    }
     let traces = json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": spans }] }] });
     let body = json_to_protobuf(Signal::Traces, traces.to_string().as_bytes()).unwrap().into();
     world.rig.edge.ingest(TraceRequest { tenant: Tenant::default(), body }).await.unwrap();
@@ -629,16 +632,14 @@ async fn slow_queries_are_listed_with_their_outcomes_for_their_own_tenant() {
 
     let listed = world.data("/api/v1/status/slow_queries").await;
     let names = ["origin", "query", "startMs", "endMs", "stepMs", "outcome"];
-    let fields = |slow: &Value| json!(names.map(|name| &slow[name]));
+    let queries = listed["queries"].as_array().unwrap();
+    let fields: Vec<_> = queries.iter().map(|slow| json!(names.map(|name| &slow[name]))).collect();
     let expected = [
         json!(["/api/v1/query_range", "up", 1000, 2000, 1000, "timeout"]),
         json!(["/api/v1/query", "(", null, null, null, "bad_data"]),
         json!(["/api/v1/query", "1", null, 5000, null, "success"]),
     ];
-    assert_eq!(
-        listed["queries"].as_array().unwrap().iter().map(fields).collect::<Vec<_>>(),
-        expected
-    );
+    assert_eq!(fields, expected);
     assert!(listed["queries"][0]["report"]["seconds"].as_f64() >= Some(0.05), "{listed}");
 
     let other = Caller::new(Tenant::new("other").unwrap(), false);
@@ -712,8 +713,9 @@ async fn a_request_above_a_limit_is_told_its_name_and_both_numbers() {
 #[tokio::test]
 async fn nothing_is_parsed_or_deleted_without_a_queue_slot() {
     let world = World::start().await;
-    let take = || world.api.admission().take_queue_slot(&Tenant::default()).ok();
-    let _slots: Vec<_> = std::iter::from_fn(take).collect();
+    let _slots: Vec<_> =
+        std::iter::from_fn(|| world.api.admission().take_queue_slot(&Tenant::default()).ok())
+            .collect();
     for path in ["format_query", "parse_query", "query", "series", "admin/tsdb/delete_series"] {
         assert_eq!(
             world.post(&format!("/api/v1/{path}"), "query=(&match[]=(").await.0,

@@ -58,23 +58,8 @@ impl ApiKeys {
     }
 
     pub fn list(&self) -> Vec<KeyInfo> {
-        let info = |Key { name, role, created, expires }| {
-            let created_ms = created.as_ms();
-            let expires_ms = expires.map(Timestamp::as_ms);
-            let key = KeyInfo { name, created_ms, expires_ms, ..KeyInfo::default() };
-            match role {
-                Role::Operator { is_read_only } => {
-                    KeyInfo { is_operator: true, is_read_only, ..key }
-                }
-                Role::Tenants { tenants, scopes } => KeyInfo {
-                    tenants: tenants.iter().map(ToString::to_string).collect(),
-                    scopes: scopes.into_iter().map(|scope| scope.word().to_owned()).collect(),
-                    ..key
-                },
-            }
-        };
         let mut keys: Vec<_> =
-            self.cluster.access().tenant_registry().keys.values().cloned().map(info).collect();
+            self.cluster.access().tenant_registry().keys.values().cloned().map(key_info).collect();
         keys.sort_by(|a, b| a.name.cmp(&b.name));
         keys
     }
@@ -120,6 +105,20 @@ impl ApiKeys {
     }
 }
 
+fn key_info(Key { name, role, created, expires }: Key) -> KeyInfo {
+    let created_ms = created.as_ms();
+    let expires_ms = expires.map(Timestamp::as_ms);
+    let key = KeyInfo { name, created_ms, expires_ms, ..KeyInfo::default() };
+    match role {
+        Role::Operator { is_read_only } => KeyInfo { is_operator: true, is_read_only, ..key },
+        Role::Tenants { tenants, scopes } => KeyInfo {
+            tenants: tenants.iter().map(ToString::to_string).collect(),
+            scopes: scopes.into_iter().map(|scope| scope.word().to_owned()).collect(),
+            ..key
+        },
+    }
+}
+
 fn read_key(info: KeyInfo, created: Timestamp) -> Result<Key, String> {
     let KeyInfo { name, tenants, scopes, is_operator, is_read_only, expires_ms, .. } = info;
     let is_allowed = |c: u8| c.is_ascii_alphanumeric() || b"-_.".contains(&c);
@@ -132,11 +131,13 @@ fn read_key(info: KeyInfo, created: Timestamp) -> Result<Key, String> {
         Scope::named(word)
             .ok_or_else(|| format!("there is no scope {word:?}: give write, read, delete or rules"))
     };
-    let tenant = |name: &String| Tenant::new(name).map_err(|error| error.to_string());
     let role = match (is_operator, tenants.is_empty(), scopes.is_empty()) {
         (true, true, true) => Role::Operator { is_read_only },
         (false, false, false) => Role::Tenants {
-            tenants: tenants.iter().map(tenant).collect::<Result<_, _>>()?,
+            tenants: tenants
+                .iter()
+                .map(|name| Tenant::new(name).map_err(|error| error.to_string()))
+                .collect::<Result<_, _>>()?,
             scopes: scopes.iter().map(scope).collect::<Result<_, _>>()?,
         },
         _ => return Err("an API key is either an operator key, or has tenants and scopes".into()),

@@ -133,7 +133,9 @@ impl CoreRegistry {
         };
         let any =
             membership.cores.iter().find(|(id, core)| core.name == name || id_text(**id) == name);
-        let unknown = || Rejection::UnknownCore(wanted.into());
-        membership.id_of(&name).or(any.map(|(id, _)| *id)).ok_or_else(unknown)
+        membership
+            .id_of(&name)
+            .or(any.map(|(id, _)| *id))
+            .ok_or_else(|| Rejection::UnknownCore(wanted.into()))
     }
 }

@@ -36,8 +36,11 @@ impl CoreRegistry {
         if best_survivor != cluster.id() {
             return Err(Rejection::OtherSurvivor(membership.name(best_survivor)));
         }
-        let best = |shard| furthest_replica(shard, cores.iter().copied()).unwrap_or(best_survivor);
-        let by_shard = status.shards.iter().map(best).collect();
+        let by_shard = status
+            .shards
+            .iter()
+            .map(|shard| furthest_replica(shard, cores.iter().copied()).unwrap_or(best_survivor))
+            .collect();
         Ok(Survivors { cores, by_shard })
     }
 }

@@ -40,15 +40,19 @@ impl Tenants {
         let mut names = BTreeSet::from([Tenant::default(), Tenant::system()]);
         names.extend(tenant_registry.tenants.keys().cloned());
         let (usage, (counts, _)) = tokio::join!(self.usage.get(), self.cardinality.count_today());
-        let status = |tenant: Tenant| {
+        let mut statuses = Vec::with_capacity(names.len());
+        for tenant in names {
             let name = tenant.to_string();
             let limits = tenant_registry.limits(&tenant);
-            let opens = |key: &&Key| matches!(&key.role, Role::Tenants { tenants, .. } if tenants.contains(&tenant));
+            let opens_tenant = |key: &&Key| match &key.role {
+                Role::Tenants { tenants, .. } => tenants.contains(&tenant),
+                Role::Operator { .. } => false,
+            };
             let by_node = usage.get(&name).map_or(&[][..], Vec::as_slice);
             let label_sets = counts.get(&name).map_or(0, TenantCounts::limited);
-            TenantStatus {
+            statuses.push(TenantStatus {
                 revision: tenant_registry.tenants.get(&tenant).map_or(0, |spec| spec.revision),
-                keys: tenant_registry.keys.values().filter(opens).count() as u32,
+                keys: tenant_registry.keys.values().filter(opens_tenant).count() as u32,
                 total: Some(combine(by_node, |a, b| a + b)),
                 highest: Some(combine(by_node, f64::max)),
                 label_sets,
@@ -59,9 +63,9 @@ impl Tenants {
                 label_sets_limit: limits.label_sets,
                 concurrent_queries_limit: limits.concurrent_queries,
                 name,
-            }
-        };
-        names.into_iter().map(status).collect()
+            });
+        }
+        statuses
     }
 
     /// Returns the configuration of a tenant, as this core knows it.

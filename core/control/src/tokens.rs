@@ -24,26 +24,13 @@ impl Tokens {
     pub fn list(&self) -> Vec<TokenInfo> {
         let state = self.cluster.metadata();
         let now = self.cluster.now();
-        let usable = state
+        state
             .registrations
             .tokens
             .iter()
-            .filter(|(_, token)| token.uses_left > 0 && token.expires > now);
-        let info = |(fingerprint, token): (&Fingerprint, &Token)| {
-            let Token { is_for_cores, name, location, hosts, uses_left, expires, scope } =
-                token.clone();
-            TokenInfo {
-                id: Token::id(fingerprint),
-                is_for_cores,
-                name: name.unwrap_or_default(),
-                location,
-                hosts,
-                uses_left,
-                expires_ms: expires.as_ms(),
-                scope: scope.to_field(),
-            }
-        };
-        usable.map(info).collect()
+            .filter(|(_, token)| token.uses_left > 0 && token.expires > now)
+            .map(|(fingerprint, token)| token_info(fingerprint, token))
+            .collect()
     }
 
     /// Creates a join token. Returns the addresses of the cores' admin ports.
@@ -90,6 +77,20 @@ impl Tokens {
             .find(|known| Token::id(known) == id);
         let fingerprint = found.ok_or_else(|| ControlError::UnknownToken(id.into()))?;
         Ok(self.cluster.change(MetadataCommand::RevokeToken { fingerprint }).await?)
+    }
+}
+
+fn token_info(fingerprint: &Fingerprint, token: &Token) -> TokenInfo {
+    let Token { is_for_cores, name, location, hosts, uses_left, expires, scope } = token.clone();
+    TokenInfo {
+        id: Token::id(fingerprint),
+        is_for_cores,
+        name: name.unwrap_or_default(),
+        location,
+        hosts,
+        uses_left,
+        expires_ms: expires.as_ms(),
+        scope: scope.to_field(),
     }
 }
 

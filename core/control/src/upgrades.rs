@@ -37,7 +37,7 @@ impl Upgrades {
     pub fn status(&self) -> RolloutStatus {
         let state = self.cluster.metadata();
         let now = self.cluster.now();
-        let node = |name: &PeerName| {
+        let nodes = state.registrations.nodes.keys().map(|name| {
             let known = state.rollout.nodes.get(name).cloned().unwrap_or_default();
             NodeRelease {
                 name: name.to_string(),
@@ -46,11 +46,8 @@ impl Upgrades {
                 is_automatic: known.is_automatic,
                 failures: known.failures.into_iter().collect(),
             }
-        };
-        RolloutStatus {
-            latest: state.rollout.latest.clone(),
-            nodes: state.registrations.nodes.keys().map(node).collect(),
-        }
+        });
+        RolloutStatus { latest: state.rollout.latest.clone(), nodes: nodes.collect() }
     }
 
     /// Forgets which releases have failed, so that nodes may try them again.

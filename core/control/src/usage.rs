@@ -78,7 +78,11 @@ impl UsageService {
 
 /// Returns the responses of the other cores that are up, and respond in time.
 pub(crate) async fn ask_others<R: Request>(cluster: &Cluster, request: &R) -> Vec<R::Response> {
-    let ask = |core| timeout(USAGE_TIMEOUT, cluster.ask(core, request.clone()));
-    let others = cluster.other_cores().into_iter().filter(|core| cluster.is_up(*core));
-    join_all(others.map(ask).collect::<Vec<_>>()).await.into_iter().flatten().flatten().collect()
+    let responses: Vec<_> = cluster
+        .other_cores()
+        .into_iter()
+        .filter(|core| cluster.is_up(*core))
+        .map(|core| timeout(USAGE_TIMEOUT, cluster.ask(core, request.clone())))
+        .collect();
+    join_all(responses).await.into_iter().flatten().flatten().collect()
 }

@@ -140,7 +140,7 @@ fn questions_about_hidden_failures(
     let Some(last) = steps.iter().rposition(has_requests) else { return Vec::new() };
     let end_step = last + 1;
     let longest = if offset.is_some() { steps.len() } else { (end_step - first) / 2 };
-    let question = |length: usize| {
+    let questions = [(end_step - first) / 3, longest].map(|length| {
         let [start, end] =
             [end_step.saturating_sub(length), end_step].map(|step| timeline.time(step));
         let now = Period { start, end };
@@ -151,8 +151,8 @@ fn questions_about_hidden_failures(
             earlier,
             seen_share: total.seen_share_of_failures(),
         }
-    };
-    [(end_step - first) / 3, longest].map(question).into()
+    });
+    questions.into()
 }
 
 /// Compares a service's requests in a period with those `offset` earlier. Prepares a search for the
@@ -179,10 +179,15 @@ async fn questions_about_offset(
         (ChangeKind::Slow, totals.is_slower()),
         (ChangeKind::Traffic, is_complete && (totals.is_busier() || totals.is_quieter())),
     ];
-    let kinds = differences.into_iter().filter(|(_, differs)| *differs);
-    let question =
-        |(kind, _)| Question { now: period, earlier, ..Question::for_change(kind, period, totals) };
-    Ok(kinds.map(question).collect())
+    Ok(differences
+        .into_iter()
+        .filter(|(_, differs)| *differs)
+        .map(|(kind, _)| Question {
+            now: period,
+            earlier,
+            ..Question::for_change(kind, period, totals)
+        })
+        .collect())
 }
 
 fn sum_by_step(reader: &Reader<'_>, all_series: &[HistogramSeries], steps: usize) -> Vec<Totals> {

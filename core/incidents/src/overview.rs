@@ -324,8 +324,6 @@ impl CallSummary {
     ) -> Self {
         let requests: f64 = all_series.iter().map(|series| series.calls[0]).sum();
         let failed = all_series.iter().filter(|series| has_failed(reader, series));
-        let peer =
-            |series: &&HistogramSeries| series.labels.get(PEER).unwrap_or_default().to_owned();
         let key = (caller.name.clone(), Some(callee.name.clone()));
         CallSummary {
             caller: caller.name,
@@ -336,7 +334,10 @@ impl CallSummary {
             failures: failed.fold(0.0, |sum, series| sum + series.calls[0]),
             mean_ms: all_series.iter().map(|series| series.sums[0]).sum::<f64>() * reader.unit_ms()
                 / requests,
-            peers: all_series.iter().map(peer).collect(),
+            peers: all_series
+                .iter()
+                .map(|series| series.labels.get(PEER).unwrap_or_default().to_owned())
+                .collect(),
             changes: changes.remove(&key).unwrap_or_default(),
         }
     }

@@ -380,8 +380,9 @@ mod tests {
         let usual = Totals::uniform(60_000.0, 10.0, false);
         let now = Totals::uniform(4500.0, 10.0, false) + Totals::uniform(500.0, 10.0, true);
         // At 1 %, these are five spans. A tail sampler that keeps all failures has seen 500.
-        let fails =
-            |seen_failures| Compared { now: Totals { seen_failures, ..now }, usual }.fails_more();
-        assert_eq!([5.0, 500.0].map(fails), [false, true]);
+        let fails_more = [5.0, 500.0].map(|seen_failures| {
+            Compared { now: Totals { seen_failures, ..now }, usual }.fails_more()
+        });
+        assert_eq!(fails_more, [false, true]);
     }
 }

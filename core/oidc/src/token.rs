@@ -148,8 +148,11 @@ impl Claims {
         let email = if self.0["email_verified"] == false { "" } else { self.text("email") };
         let name =
             [email, self.text("preferred_username")].into_iter().find(|name| !name.is_empty());
-        let plain = |c: char| if c.is_alphanumeric() || "@.+-".contains(c) { c } else { '_' };
-        name.unwrap_or(self.text("sub")).chars().map(plain).take(100).collect()
+        name.unwrap_or(self.text("sub"))
+            .chars()
+            .map(|c| if c.is_alphanumeric() || "@.+-".contains(c) { c } else { '_' })
+            .take(100)
+            .collect()
     }
 
     fn time(&self, name: &str) -> Timestamp {

@@ -129,8 +129,10 @@ impl WindowVisitor for Minutes {
     fn window(&mut self, layout: &Arc<Layout>, _: WindowEnd, end: WindowEnd, delta: &Delta) {
         if delta.spans > 0 {
             let minute = (end.timestamp() - Millis::ONE).floor(Millis::MINUTE);
-            let empty = || Row::new(self.groups[self.group].clone(), minute);
-            self.rows.entry((self.group, minute)).or_insert_with(empty).add(layout, delta);
+            self.rows
+                .entry((self.group, minute))
+                .or_insert_with(|| Row::new(self.groups[self.group].clone(), minute))
+                .add(layout, delta);
         }
     }
 

@@ -25,8 +25,11 @@ pub(crate) struct Upload<'a> {
 
 impl<'a> Upload<'a> {
     pub(crate) fn new(options: &'a Options, destination: Path) -> Self {
-        let staged = || format!("_staging/{}.tmp", destination.as_ref().replace('/', ",")).into();
-        let path = if options.is_folder { staged() } else { destination.clone() };
+        let path = if options.is_folder {
+            format!("_staging/{}.tmp", destination.as_ref().replace('/', ",")).into()
+        } else {
+            destination.clone()
+        };
         let bucket = &*options.bucket;
         Upload { bucket, path, destination, multipart: None, unsent: Vec::new(), bytes: 0 }
     }

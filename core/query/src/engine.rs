@@ -189,19 +189,24 @@ impl Engine {
             let found = source.select(&selection).await?.series;
             let meter = Meter::new(self.options.max_samples, self.options.memory.clone());
             meter.take_read(found.iter().map(Series::size).sum())?;
-            let latest = |series: Samples| {
-                let end = Samples::as_of(series.complete_to, time);
-                let index = series.times.partition_point(|time| *time <= end).checked_sub(1)?;
-                let time = series.times[index];
-                let value = series.values[index];
-                let is_current = time > end - lookback && !is_stale(value);
-                let histogram = series.natives.get(index).cloned();
-                is_current.then_some(Sample { labels: series.labels, time, value, histogram })
-            };
             let series = prepare(found, false, &mut Annotations::default())?;
-            Ok(series.into_iter().filter_map(latest).collect())
+            Ok(series
+                .into_iter()
+                .filter_map(|series| latest_sample(series, time, lookback))
+                .collect())
         })
     }
+}
+
+/// Returns the last sample of a series up to `time`, unless it is stale or older than `lookback`.
+fn latest_sample(series: Samples, time: Timestamp, lookback: Millis) -> Option<Sample> {
+    let end = Samples::as_of(series.complete_to, time);
+    let index = series.times.partition_point(|time| *time <= end).checked_sub(1)?;
+    let time = series.times[index];
+    let value = series.values[index];
+    let is_current = time > end - lookback && !is_stale(value);
+    let histogram = series.natives.get(index).cloned();
+    is_current.then_some(Sample { labels: series.labels, time, value, histogram })
 }
 
 /// The evaluation of one query with its subqueries.

@@ -52,9 +52,11 @@ impl World {
                 Group { service: "cart".into(), span_name: "GET /".into(), ..Group::default() };
             let mut delta = Delta::default();
             delta.observe(&layout, 1_000_000);
-            let noon = |day| (WindowEnd::at(start_of_day(day) + Millis::DAY / 2), delta.clone());
+            let windows = (0..days)
+                .map(|day| (WindowEnd::at(start_of_day(day) + Millis::DAY / 2), delta.clone()))
+                .collect();
             let id = group.id(&tenant);
-            let group_content = GroupContent { group, windows: (0..days).map(noon).collect() };
+            let group_content = GroupContent { group, windows };
             content.tenant(&tenant).layout(layout.id(), &layout).groups.insert(id, group_content);
         }
         let mut parts = content.with_aggregates().by_shard(handle.shards());

@@ -42,15 +42,15 @@ impl ForwardingHandle {
     pub fn set_destinations(&self, destinations: Vec<Destination>, unchanged: &[&str]) {
         let mut kept = self.schedulers.borrow().clone();
         kept.retain(|scheduler| unchanged.contains(&scheduler.destination.name.as_str()));
-        let schedule = |destination: Destination| {
+        let schedulers = destinations.into_iter().map(|destination| {
             if let Some(same) = kept.iter().find(|kept| kept.destination.name == destination.name) {
                 return same.clone();
             }
             // Its counters exist from now on, so that their first increase is visible.
             self.queues.metrics.for_destination(&destination.name);
             Scheduler::new(destination, self.message_memory.clone())
-        };
-        self.schedulers.send_replace(destinations.into_iter().map(schedule).collect());
+        });
+        self.schedulers.send_replace(schedulers.collect());
     }
 
     /// The name of each destination whose data waits, and the reason.

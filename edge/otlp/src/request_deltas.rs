@@ -367,18 +367,21 @@ mod tests {
 
     /// Each cell with its group, window, weight, number of spans, sum and buckets.
     fn flat(deltas: &RequestDeltas) -> Vec<(u32, i64, u32, u32, u128, Vec<u16>)> {
-        let flat = |cell: &Cell| {
-            let Cell { slot, window, weight, spans, sum, .. } = *cell;
-            (
-                slot.0,
-                deltas.windows[window as usize].0,
-                weight.0,
-                spans,
-                sum,
-                deltas.buckets(cell).collect(),
-            )
-        };
-        deltas.cells.iter().map(flat).collect()
+        deltas
+            .cells
+            .iter()
+            .map(|cell| {
+                let Cell { slot, window, weight, spans, sum, .. } = *cell;
+                (
+                    slot.0,
+                    deltas.windows[window as usize].0,
+                    weight.0,
+                    spans,
+                    sum,
+                    deltas.buckets(cell).collect(),
+                )
+            })
+            .collect()
     }
 
     proptest! {
@@ -420,8 +423,8 @@ mod tests {
         deltas.encode(&mut w);
         let bytes = w.into_bytes();
         let read = |known: bool, buckets| {
-            let slot = |n: GroupNumber| known.then_some(GroupIndex(n.0));
-            RequestDeltas::decode(&mut Reader::new(&bytes), |_| buckets, slot)
+            let mut r = Reader::new(&bytes);
+            RequestDeltas::decode(&mut r, |_| buckets, |n| known.then_some(GroupIndex(n.0)))
         };
         assert_eq!(read(false, Some(4)), Err(DecodeError::Bad("group: not defined before")));
         assert_eq!(read(true, None), Err(DecodeError::Bad("layout: not defined before")));

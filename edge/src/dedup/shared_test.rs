@@ -154,14 +154,14 @@ fn one_of_several_identical_requests_is_new() {
         let racers: Vec<_> = (0..THREADS)
             .map(|_| {
                 scope.spawn(|| {
-                    let race = |round| {
+                    let wins_race = |round| {
                         barrier.wait();
                         let registration = dedup.register(Fingerprint(round), NOW);
                         // No registration is dropped before all threads have tried.
                         barrier.wait();
                         matches!(registration, Registration::New(_))
                     };
-                    (0..ROUNDS).map(race).collect::<Vec<_>>()
+                    (0..ROUNDS).map(wins_race).collect::<Vec<_>>()
                 })
             })
             .collect();

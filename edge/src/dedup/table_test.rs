@@ -242,9 +242,9 @@ fn kept_boundary(table: &DedupTable) -> u64 {
 fn beyond_the_limit_the_oldest_are_evicted_and_counted() {
     for limit_bytes in (50_000..250_000).step_by(7_000) {
         let mut table = DedupTable::new(Options { limit_bytes, ..LARGE }, KEY);
-        let check_limit =
-            |table: &DedupTable| assert!(table.bytes() <= limit_bytes, "{}", table.bytes());
-        flood(&mut table, 7_000, check_limit);
+        flood(&mut table, 7_000, |table| {
+            assert!(table.bytes() <= limit_bytes, "{}", table.bytes());
+        });
         let kept = table.len() as usize;
         assert!(kept * 40 + (48 << 10) > limit_bytes, "{kept} of {limit_bytes} bytes");
         assert_eq!(table.evicted() + table.len(), 7_000, "none had expired");
@@ -291,9 +291,9 @@ fn expired_entries_that_are_still_in_memory_do_not_count_as_evicted() {
 #[test]
 fn with_a_limit_of_zero_a_page_of_entries_is_kept() {
     let mut table = DedupTable::new(Options { limit_bytes: 0, ..LARGE }, KEY);
-    let check_limit =
-        |table: &DedupTable| assert!(table.bytes() <= BARE + (17 << 10), "{}", table.bytes());
-    flood(&mut table, 3_000, check_limit);
+    flood(&mut table, 3_000, |table| {
+        assert!(table.bytes() <= BARE + (17 << 10), "{}", table.bytes());
+    });
     assert!(table.evicted() > 2_000);
 }
 

@@ -118,9 +118,9 @@ impl RemoteShards {
         edge: EdgeId,
         metrics: Arc<EdgeMetrics>,
     ) -> Removed {
-        let share = |names| self.link.ask(names, Bytes::new());
+        let send_to_cores = |names| self.link.ask(names, Bytes::new());
         tokio::select! {
-            never = Box::pin(self.access.report_span_names(share)) => match never {},
+            never = Box::pin(self.access.report_span_names(send_to_cores)) => match never {},
             never = Box::pin(self.report(edge, metrics)) => never,
             removed = Box::pin(self.watch()) => removed,
         }
@@ -297,10 +297,11 @@ impl RemoteShards {
     /// Waits until the cluster prescribes a label for this edge that `own` lacks, or has with
     /// another value. Only the scope in a tenant registry that the edge has saved counts.
     pub async fn await_other_labels(&self, own: &BTreeMap<String, String>) {
-        let differs = |fixed: &BTreeMap<String, String>| {
-            fixed.iter().any(|(name, value)| own.get(name) != Some(value))
-        };
-        let _ = self.fixed_labels.subscribe().wait_for(differs).await;
+        let _ = self
+            .fixed_labels
+            .subscribe()
+            .wait_for(|fixed| fixed.iter().any(|(name, value)| own.get(name) != Some(value)))
+            .await;
     }
 
     pub fn trusted_cas(&self) -> watch::Receiver<Option<TrustedCas>> {

@@ -204,14 +204,17 @@ impl JournalState {
         let counts = state.open.batch_counts(scope, watermark, &series, shards, &self.groups);
         // A shard that has the number of a damaged producer's first batch may have counted the
         // others with it.
-        let limited = |(shard, count)| (ShardId(shard), if state.is_damaged { 1 } else { count });
+        let batches = counts
+            .into_iter()
+            .map(|(shard, count)| (ShardId(shard), if state.is_damaged { 1 } else { count }))
+            .collect();
         Some(FlushRecord {
             producer,
             scope,
             watermark,
             last_seqs: padded(&state.last_seqs, shards.into()),
             known_series,
-            batches: counts.into_iter().map(limited).collect(),
+            batches,
         })
     }
 
@@ -364,8 +367,9 @@ impl JournalState {
         let mut r = Reader::new(&request.deltas);
         let buckets = |layout| self.layouts.get(&layout).map(Layout::buckets);
         let producer = request.header.producer;
-        let slot = |number| self.defined.get(&(producer, number)).copied();
-        let deltas = RequestDeltas::decode(&mut r, buckets, slot)?;
+        let deltas = RequestDeltas::decode(&mut r, buckets, |number| {
+            self.defined.get(&(producer, number)).copied()
+        })?;
         r.finish()?;
         Ok(deltas)
     }

@@ -137,12 +137,13 @@ impl Increment {
     fn from_part(part: HistogramPart) -> Option<Self> {
         match part {
             HistogramPart::Total(total) => Amount::from_float(total).map(Increment::Amount),
-            HistogramPart::Page(buckets) => {
-                let whole = |(index, count): (i32, f64)| {
+            HistogramPart::Page(buckets) => buckets
+                .into_iter()
+                .map(|(index, count)| {
                     (1.0..=f64::from(u32::MAX)).contains(&count).then_some((index, count as u32))
-                };
-                buckets.into_iter().map(whole).collect::<Option<_>>().map(Increment::Page)
-            }
+                })
+                .collect::<Option<_>>()
+                .map(Increment::Page),
         }
     }
 }

@@ -61,14 +61,17 @@ fn a_tenant_promotes_and_drops_and_the_edge_adds_its_labels() {
     let points = json!([{"timeUnixNano": NOW_NS, "asInt": 1, "attributes": attributes(&[("a_b", "2"), ("a.b", "1"), ("user.id", "7"), ("region", "own"), ("job", "x")])}]);
     let series =
         read(rules, json!([sum("orders", 2, points.clone()), sum("noise", 2, points)])).unwrap();
-    let text = |labels: Labels| {
-        labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
-    };
+    let written: Vec<_> = series.samples[0]
+        .rows()
+        .map(|row| {
+            let labels = Labels::decode(&mut Reader::new(row.labels)).unwrap();
+            let pairs: Vec<_> =
+                labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            pairs.join(" ")
+        })
+        .collect();
     assert_eq!(
-        series.samples[0]
-            .rows()
-            .map(|row| text(Labels::decode(&mut Reader::new(row.labels)).unwrap()))
-            .collect::<Vec<_>>(),
+        written,
         [
             "__name__=orders_total a_b=1;2 exported_region=own host_name=a job=shop/cart region=eu",
             "__name__=__metadata__ metric=orders_total type=counter",

@@ -232,10 +232,12 @@ fn each_series_follows_the_election_of_its_own_pair() {
 #[test]
 fn only_the_series_of_replicas_beyond_the_limit_of_a_request_are_rejected() {
     let allowed = Limit::WRITE_HA_REPLICAS.allowed;
-    let paired = |pair: usize| {
-        version_1(&[UP, ("__replica__", "a"), ("cluster", &pair.to_string())], &sample())
-    };
-    let message: Vec<_> = (0..allowed + 3).chain([0]).flat_map(paired).collect();
+    let message: Vec<_> = (0..allowed + 3)
+        .chain([0])
+        .flat_map(|pair| {
+            version_1(&[UP, ("__replica__", "a"), ("cluster", &pair.to_string())], &sample())
+        })
+        .collect();
     let decoded = decode_for(&account(), 1000, VERSION_1, &message, &mut ()).unwrap();
     assert_eq!(decoded.samples.len(), allowed + 1);
     assert_eq!(reasons(&decoded.rejected), "3 write_ha_replicas");

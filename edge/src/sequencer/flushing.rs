@@ -133,9 +133,10 @@ impl Sequencer {
             }
             is_known
         };
-        let prepare =
-            || self.journal_state.prepare_flush(producer, scope, watermark, shards, is_known);
-        let Some(record) = off_runtime_if_large(bytes, prepare) else { return Ok(()) };
+        let prepared = off_runtime_if_large(bytes, || {
+            self.journal_state.prepare_flush(producer, scope, watermark, shards, is_known)
+        });
+        let Some(record) = prepared else { return Ok(()) };
         let appended = self.append_record(&Record::Flush(record.clone())).await;
         let at = appended.inspect_err(|_| self.known_series.forget_all())?;
         self.metrics.flushes.add(1);

@@ -449,8 +449,9 @@ impl Sequencer {
                     if !self.journal_state.layouts().contains_key(&deltas.layout) {
                         self.journal_state.add_layout(&config.layout);
                     }
-                    let merge = || self.journal_state.merge(at, producer, &deltas);
-                    off_runtime_if_large(deltas.bytes(), merge);
+                    off_runtime_if_large(deltas.bytes(), || {
+                        self.journal_state.merge(at, producer, &deltas);
+                    });
                     self.journal_state.offsets.extend(offset);
                     let left_out = self.exemplars.add(&deltas, &exemplars, &self.groups);
                     self.metrics.exemplars_dropped.add(left_out);

@@ -45,11 +45,13 @@ fn decide(
     headers: &str,
     wanted: Permission,
 ) -> Result<String, Denied> {
-    let header = |line: &str| {
-        let (name, value) = line.split_once(": ").unwrap();
-        (HeaderName::try_from(name).unwrap(), value.parse().unwrap())
-    };
-    let headers: HeaderMap = headers.lines().map(header).collect();
+    let headers: HeaderMap = headers
+        .lines()
+        .map(|line| {
+            let (name, value) = line.split_once(": ").unwrap();
+            (HeaderName::try_from(name).unwrap(), value.parse().unwrap())
+        })
+        .collect();
     let authorizer = Authorizer {
         tenant_registry,
         probe_key: Fingerprint::digest("probe"),
@@ -194,11 +196,12 @@ fn a_list_needs_the_scope_for_each_of_its_tenants() {
 
 #[test]
 fn the_scope_of_one_role_does_not_apply_to_the_tenant_of_another() {
-    let role = |(name, scope)| Role::Tenants {
-        tenants: [Tenant::new(name).unwrap()].into(),
-        scopes: [scope].into(),
-    };
-    let roles = [("a", Read), ("b", Delete), ("deleted", Read)].map(role).into();
+    let roles = [("a", Read), ("b", Delete), ("deleted", Read)]
+        .map(|(name, scope)| Role::Tenants {
+            tenants: [Tenant::new(name).unwrap()].into(),
+            scopes: [scope].into(),
+        })
+        .into();
     let principal =
         Some(&Principal { name: "user:1".into(), roles, expires: Timestamp::from_ms(10) });
     let decide = |tenant: &str, wanted, now_ms| {

@@ -109,8 +109,9 @@ async fn connection_of_http2_is_not_used_again_after_a_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let settings = EndpointSettings { timeout: Duration::from_millis(500), ..settings() };
-    let http2 = |client: ClientBuilder| client.no_proxy().http2_prior_knowledge();
-    let endpoint = Endpoint::with_client(&url, settings, http2).unwrap();
+    let endpoint =
+        Endpoint::with_client(&url, settings, |client| client.no_proxy().http2_prior_knowledge())
+            .unwrap();
     let mut connections = Vec::new();
     for _ in 0..2 {
         assert!(endpoint.send(Request::default()).await.is_err());

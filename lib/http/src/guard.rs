@@ -89,11 +89,13 @@ impl Guard {
         let certificate = certificate.map_err(|denied| (denied, String::new()))?;
         let decide = |principal: Option<&Principal>| {
             let with = |wanted| self.access.authorize(self.keys, headers, principal, wanted, now);
-            let name = || match principal {
-                Some(principal) => principal.name.clone(),
-                None => with(Permission::AnyKey).unwrap_or_default().name,
-            };
-            with(wanted).map_err(|denied| (denied, name()))
+            with(wanted).map_err(|denied| {
+                let name = match principal {
+                    Some(principal) => principal.name.clone(),
+                    None => with(Permission::AnyKey).unwrap_or_default().name,
+                };
+                (denied, name)
+            })
         };
         match (decide(certificate), &self.users) {
             (Err((Denied::NoKey | Denied::UnknownKey, _)), Some(users)) => {

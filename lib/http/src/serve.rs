@@ -293,12 +293,12 @@ mod tests {
         let go_on = Arc::new(Notify::new());
         let begun = under_way.clone();
         let released = go_on.clone();
-        let slow = || async move {
+        let slow_handler = || async move {
             begun.notify_one();
             released.notified().await;
             "done"
         };
-        let router = Router::new().route("/", get(slow));
+        let router = Router::new().route("/", get(slow_handler));
         let (mut client, stop, served) = started(router, with_grace(2 * LONG)).await;
         let address = client.peer_addr().unwrap();
         send_get(&mut client, "/").await;
@@ -317,13 +317,13 @@ mod tests {
     async fn request_that_exceeds_the_grace_period_is_aborted() {
         let under_way = Arc::new(Notify::new());
         let begun = under_way.clone();
-        let never = || async move {
+        let stuck_handler = || async move {
             begun.notify_one();
             std::future::pending::<&'static str>().await
         };
         let grace = Duration::from_millis(50);
         let (mut client, stop, served) =
-            started(Router::new().route("/", get(never)), with_grace(grace)).await;
+            started(Router::new().route("/", get(stuck_handler)), with_grace(grace)).await;
         send_get(&mut client, "/").await;
         under_way.notified().await;
         let began = Instant::now();

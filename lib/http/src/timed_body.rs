@@ -53,8 +53,9 @@ pub fn timed_body(
         }
     }));
     Body::from_stream(stream::try_unfold(receive, |mut receive| async {
-        let late = || io::Error::new(io::ErrorKind::TimedOut, "the client has read too slowly");
-        let chunk = receive.recv().await.ok_or_else(late)?;
+        let chunk = receive.recv().await.ok_or_else(|| {
+            io::Error::new(io::ErrorKind::TimedOut, "the client has read too slowly")
+        })?;
         io::Result::Ok(chunk.transpose()?.map(|chunk| (chunk, receive)))
     }))
 }

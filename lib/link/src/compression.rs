@@ -176,12 +176,12 @@ mod tests {
     #[tokio::test]
     async fn a_request_that_lies_or_comes_twice_breaks_the_stream() {
         let (header, bulk) = Compressor::default().compress(&[0; 100_000]).unwrap();
-        let with_length = |inflated_bytes| (Compressed { inflated_bytes, ..header }, bulk.clone());
         for lengths in [&[99_999][..], &[100_001], &[u64::MAX], &[100_000, 100_000]] {
             let inflater = Inflater::default();
             let mut last = Ok(Bytes::new());
-            for length in lengths {
-                last = inflate(&inflater, &with_length(*length)).await;
+            for &inflated_bytes in lengths {
+                let request = (Compressed { inflated_bytes, ..header }, bulk.clone());
+                last = inflate(&inflater, &request).await;
             }
             assert!(last.is_err() && inflater.broken().now_or_never().is_some(), "{lengths:?}");
         }

@@ -174,9 +174,11 @@ async fn compressed_requests_that_run_together_take_few_bytes() {
     let (addresses, _stop) = serve_both(&identity(&ca, "core/a")).await;
     for transport in [Transport::Quic, Transport::Tcp] {
         let link = link_over(transport, identity(&ca, "edge/b"), addresses.clone());
-        let ask = |bulk: usize| link.ask_compressed(ReadFile::default(), vec![7; bulk].into());
-        let lengths: Vec<_> = (0..20).map(|number| number * 50_000).collect();
-        let answers = futures::future::join_all(lengths.iter().copied().map(ask)).await;
+        let lengths: Vec<usize> = (0..20).map(|number| number * 50_000).collect();
+        let requests = lengths
+            .iter()
+            .map(|&length| link.ask_compressed(ReadFile::default(), vec![7; length].into()));
+        let answers = futures::future::join_all(requests).await;
         for (length, answer) in lengths.iter().zip(answers) {
             assert_eq!(answer.expect("answers"), format!("edge/b ReadFile {length}"));
         }

@@ -105,8 +105,10 @@ mod tests {
             unsafe { MiMalloc.dealloc(block.cast(), Layout::new::<Block>()) };
         }
         release_thread_pages();
-        let other = move || (0..1000).map(|_| allocate(2).addr()).collect::<BTreeSet<_>>();
-        let reused = std::thread::spawn(other).join().expect("no panic");
+        let other_thread = std::thread::spawn(move || {
+            (0..1000).map(|_| allocate(2).addr()).collect::<BTreeSet<_>>()
+        });
+        let reused = other_thread.join().expect("no panic");
         assert!(freed.iter().all(|block| reused.contains(&block.addr())));
         // SAFETY: neither has been freed.
         assert_eq!(unsafe { [*kept, *allocate(3)] }, [[1; 32], [3; 32]]);

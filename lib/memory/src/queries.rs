@@ -225,8 +225,9 @@ impl<T> CountedQuery<T> {
     /// Wraps `part` as a part of the query that this thread is polling. If there is none, it starts
     /// a new query without a memory limit.
     pub fn new(part: T) -> Self {
-        let unlimited = || QueryMemory::new(QueryBudget::Own { bytes: usize::MAX });
-        let memory = POLLED.with_borrow(Clone::clone).unwrap_or_else(unlimited);
+        let memory = POLLED
+            .with_borrow(Clone::clone)
+            .unwrap_or_else(|| QueryMemory::new(QueryBudget::Own { bytes: usize::MAX }));
         CountedQuery { part: Some(Box::pin(part)), memory }
     }
 

@@ -197,9 +197,10 @@ mod tests {
 
     fn open(losses: &Losses) -> Vec<(u64, i64, i64, usize)> {
         let minute = |time: Timestamp| (time - Timestamp::EPOCH) / Millis::MINUTE;
-        let brief =
-            |loss: &DataLoss| (loss.id, minute(loss.from), minute(loss.to), loss.shards.len());
-        losses.unacknowledged().map(brief).collect()
+        losses
+            .unacknowledged()
+            .map(|loss| (loss.id, minute(loss.from), minute(loss.to), loss.shards.len()))
+            .collect()
     }
 
     #[test]

@@ -108,14 +108,18 @@ impl RestoredState {
             old.cores.values().map(|core| &core.key).chain(registered.map(|(_, node)| &node.key));
         old.revoked_keys.extend(keys.filter(|key| !key.is_empty()).cloned());
         old.revoked_keys.retain(|key| cores.values().all(|core| core.key != *key));
-        let rebuild =
-            |shard| Rebuild { core: rebuilder(shard), until: self.until, accepts_loss: false };
+        let rebuilds = (0..old.shards)
+            .map(|shard| {
+                let core = rebuilder(shard);
+                (shard, Rebuild { core, until: self.until, accepts_loss: false })
+            })
+            .collect();
         Membership {
             version: self.first_version(),
             cores,
             generation: self.generation,
             timelines: Default::default(),
-            rebuilds: (0..old.shards).map(|shard| (shard, rebuild(shard))).collect(),
+            rebuilds,
             ..old
         }
     }

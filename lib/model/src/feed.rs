@@ -334,8 +334,9 @@ mod tests {
         }
         feed.limit();
         let feed = Feed::decode(&feed.encode()).unwrap();
-        let covered = |region| covers(&feed, &tenant(9999), &[("region", region)]);
-        assert_eq!(["eu", "us"].map(covered), [true, false]);
+        let covered =
+            ["eu", "us"].map(|region| covers(&feed, &tenant(9999), &[("region", region)]));
+        assert_eq!(covered, [true, false]);
     }
 
     proptest! {

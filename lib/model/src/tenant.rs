@@ -33,9 +33,9 @@ impl Tenant {
     const DEFAULT: &str = "default";
 
     pub fn new(name: &str) -> Result<Self, InvalidTenant> {
-        let allowed =
+        let is_allowed =
             |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-' || c == b'_';
-        if name.is_empty() || name.len() > Self::MAX_BYTES || !name.bytes().all(allowed) {
+        if name.is_empty() || name.len() > Self::MAX_BYTES || !name.bytes().all(is_allowed) {
             return Err(InvalidTenant(name.into()));
         }
         Ok(Tenant::unchecked(name))

@@ -28,10 +28,13 @@ pub fn cgroup_limit_bytes() -> Option<u64> {
         };
         // A group has the limits of its ancestors too. In a container, the root is the container's
         // own group.
-        let read = |group: &Path| {
-            read_to_string(format!("{root}{}/{file}", group.display())).ok()?.trim().parse().ok()
-        };
-        Path::new(group).ancestors().filter_map(read).collect()
+        Path::new(group)
+            .ancestors()
+            .filter_map(|group| {
+                let path = format!("{root}{}/{file}", group.display());
+                read_to_string(path).ok()?.trim().parse().ok()
+            })
+            .collect()
     });
     limits.min()
 }

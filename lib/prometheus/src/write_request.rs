@@ -79,12 +79,12 @@ pub fn divide_into_requests(
     std::iter::from_fn(move || {
         let mut count = 0;
         let mut bytes = 0;
-        let fills = |(labels, points): &SeriesPoints| {
+        let fills_request = |(labels, points): &SeriesPoints| {
             count += points.len();
             bytes += labels.bytes() + points_bytes(points);
             count >= samples || bytes >= REQUEST_BYTES
         };
-        let length = series.iter().position(fills).map_or(series.len(), |last| last + 1);
+        let length = series.iter().position(fills_request).map_or(series.len(), |last| last + 1);
         let (request, rest) = series.split_at(length);
         series = rest;
         (!request.is_empty()).then_some(request)
@@ -110,14 +110,17 @@ pub fn encode_write_request(series: &[SeriesPoints], version: Version) -> Vec<u8
             let mut request = SymbolRequest { symbols: vec![String::new()], series: Vec::new() };
             let mut known = BTreeMap::new();
             for (labels, segment) in segments {
-                let index = |text| {
+                let symbol_index = |text| {
                     *known.entry(text).or_insert_with(|| {
                         request.symbols.push(String::from(text));
                         request.symbols.len() as u32 - 1
                     })
                 };
-                let labels =
-                    labels.iter().flat_map(|(name, value)| [name, value]).map(index).collect();
+                let labels = labels
+                    .iter()
+                    .flat_map(|(name, value)| [name, value])
+                    .map(symbol_index)
+                    .collect();
                 let (samples, histograms) = by_kind(segment);
                 request.series.push(SymbolSeries { labels, samples, histograms });
             }

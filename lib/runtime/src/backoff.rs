@@ -65,8 +65,8 @@ mod tests {
     fn clients_wait_at_least_as_long_as_asked_and_do_not_return_together() {
         for (asked_s, waited_ms) in [(0, 0), (60, 60_000), (u64::MAX, 300_000)] {
             let asked = Some(Duration::from_secs(asked_s));
-            let delay_ms = |_| Backoff::outgoing().next_delay_after(asked).as_millis();
-            let delays_ms: BTreeSet<_> = (0..100).map(delay_ms).collect();
+            let delays_ms: BTreeSet<_> =
+                (0..100).map(|_| Backoff::outgoing().next_delay_after(asked).as_millis()).collect();
             assert!(delays_ms.len() > 10, "{delays_ms:?}");
             assert!(delays_ms.iter().all(|ms| (waited_ms + 250..=waited_ms + 500).contains(ms)));
         }

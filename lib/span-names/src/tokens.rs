@@ -138,8 +138,11 @@ fn looks_like_id(text: &str) -> bool {
 }
 
 fn starts_with_uuid(text: &str) -> bool {
-    let fits = |(form, byte): (u8, u8)| byte == form || (form == b'0' && byte.is_ascii_hexdigit());
-    text.len() >= UUID_FORM.len() && UUID_FORM.bytes().zip(text.bytes()).all(fits)
+    text.len() >= UUID_FORM.len()
+        && UUID_FORM
+            .bytes()
+            .zip(text.bytes())
+            .all(|(form, byte)| byte == form || (form == b'0' && byte.is_ascii_hexdigit()))
 }
 
 /// The length of a string literal of SQL. It may lack its end, if the name was shortened.

@@ -107,12 +107,11 @@ impl Matcher {
                     let candidates = CandidateValues::from_values(&values);
                     (Some(Pattern::Values(values.into())), candidates)
                 } else {
-                    let invalid = |reason| InvalidRegex {
+                    let (regex, pattern) = anchored(&value).map_err(|reason| InvalidRegex {
                         name: name.clone(),
                         pattern: value.clone(),
                         reason,
-                    };
-                    let (regex, pattern) = anchored(&value).map_err(invalid)?;
+                    })?;
                     (Some(Pattern::Regex(regex)), CandidateValues::from_pattern(&value, &pattern))
                 }
             }
@@ -188,8 +187,9 @@ impl Matcher {
 
     /// Whether the labels pass every matcher.
     pub fn all_match<'a>(matchers: impl IntoIterator<Item = &'a Matcher>, labels: &Labels) -> bool {
-        let value = |matcher: &Matcher| labels.get(matcher.name()).unwrap_or_default();
-        matchers.into_iter().all(|matcher| matcher.matches(value(matcher)))
+        matchers
+            .into_iter()
+            .all(|matcher| matcher.matches(labels.get(matcher.name()).unwrap_or_default()))
     }
 }
 
@@ -416,7 +416,7 @@ mod tests {
         for pattern in patterns {
             for op in [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex] {
                 let m = matcher(op, pattern);
-                let asked = |value: &str| {
+                let is_candidate = |value: &str| {
                     m.candidates.prefixes.iter().any(|prefix| {
                         if prefix.is_exact {
                             value.as_bytes() == prefix.start
@@ -425,7 +425,7 @@ mod tests {
                         }
                     })
                 };
-                for value in values.into_iter().filter(|value| !asked(value)) {
+                for value in values.into_iter().filter(|value| !is_candidate(value)) {
                     assert_eq!(m.matches(value), m.candidates.others_pass, "{m} of {value:?}");
                 }
             }
@@ -438,7 +438,8 @@ mod tests {
         let few = matcher(MatchOp::Regex, &values[1..].join("|")).candidates.prefixes;
         assert!(few.len() == MAX_PREFIXES && few.iter().all(|prefix| prefix.is_exact));
         let many = matcher(MatchOp::Regex, &values.join("|")).candidates.prefixes;
-        let within = |value: &&String| many.iter().any(|s| value.as_bytes().starts_with(&s.start));
-        assert_eq!(values.iter().filter(within).count(), values.len());
+        let has_prefix =
+            |value: &&String| many.iter().any(|s| value.as_bytes().starts_with(&s.start));
+        assert_eq!(values.iter().filter(has_prefix).count(), values.len());
     }
 }

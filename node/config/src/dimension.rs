@@ -59,11 +59,14 @@ pub(crate) fn join(names: Vec<String>, rules: &SpanProcessing) -> Vec<Dimension>
 }
 
 pub(crate) fn check(dimensions: &[Dimension], checks: &mut Checks) {
-    let text = |dimension: &Dimension| match dimension {
-        Dimension::Name(name) | Dimension::Named { name, .. } => name.clone(),
-        Dimension::Glob { glob } => glob.clone(),
-    };
-    check_attributes("dimensions", &dimensions.iter().map(text).collect::<Vec<_>>(), checks);
+    let attributes: Vec<_> = dimensions
+        .iter()
+        .map(|dimension| match dimension {
+            Dimension::Name(name) | Dimension::Named { name, .. } => name.clone(),
+            Dimension::Glob { glob } => glob.clone(),
+        })
+        .collect();
+    check_attributes("dimensions", &attributes, checks);
     for (at, dimension) in dimensions.iter().enumerate() {
         let field = format!("dimensions[{at}]");
         match dimension {

@@ -63,8 +63,8 @@ impl FromStr for Size {
 
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let fits = |shift: u32| self.0 >> shift > 0 && self.0.trailing_zeros() >= shift;
-        match UNITS.iter().rev().find(|(_, shift)| fits(*shift)) {
+        let is_multiple = |shift: u32| self.0 >> shift > 0 && self.0.trailing_zeros() >= shift;
+        match UNITS.iter().rev().find(|(_, shift)| is_multiple(*shift)) {
             Some((name, shift)) => write!(f, "{}{name}", self.0 >> shift),
             None => write!(f, "{}", self.0),
         }

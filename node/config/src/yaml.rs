@@ -96,9 +96,10 @@ impl ToYaml for Vec<String> {
 
 impl ToYaml for BTreeMap<String, String> {
     fn write_yaml(&self, yaml: &mut YamlWriter) {
-        let entry =
-            |(name, value): (&String, &String)| format!("{}: {}", quoted(name), quoted(value));
-        let entries: Vec<_> = self.iter().map(entry).collect();
+        let entries: Vec<_> = self
+            .iter()
+            .map(|(name, value)| format!("{}: {}", quoted(name), quoted(value)))
+            .collect();
         yaml.value(format_args!("{{{}}}", entries.join(", ")));
     }
 }

@@ -68,18 +68,15 @@ async fn list(admin: AdminArgs) -> Result<()> {
         return Ok(());
     }
     println!("{}\n{} in {objects} objects\n", summary(status.backup.as_ref()), size(bytes));
-    let row = |[from, to]: [String; 2]| {
+    let header = ["CAN RESTORE", "FROM", "TO"].map(str::to_owned);
+    let rows = listed.periods.iter().map(times).map(|[from, to]| {
         if from == to {
             ["one moment".into(), from, String::new()]
         } else {
             ["any moment".into(), from, to]
         }
-    };
-    let header = ["CAN RESTORE", "FROM", "TO"].map(str::to_owned);
-    print!(
-        "{}",
-        table([header].into_iter().chain(listed.periods.iter().map(times).map(row)).collect())
-    );
+    });
+    print!("{}", table([header].into_iter().chain(rows).collect()));
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
-use serde_json::json;
+use serde_json::{Value, json};
 use tributary_access::{Fingerprint, new_key};
 use tributary_admin_proto::registration_client::RegistrationClient;
 use tributary_admin_proto::{
@@ -123,34 +123,33 @@ fn read_existing(file: &Path) -> Result<String> {
 async fn list(admin: AdminArgs) -> Result<()> {
     let keys = admin.call(async |core| core.list_keys(ListKeysRequest {}).await).await?.keys;
     if admin.output == Output::Json {
-        let to_json = |KeyInfo {
-                           name,
-                           tenants,
-                           scopes,
-                           is_operator,
-                           is_read_only,
-                           created_ms,
-                           expires_ms,
-                       }| {
-            json!({
-                "name": name, "tenants": tenants, "scopes": scopes, "operator": is_operator, "read_only": is_read_only,
-                "created_ms": created_ms, "expires_ms": expires_ms,
-            })
-        };
-        print_json(&keys.into_iter().map(to_json).collect());
+        print_json(&keys.into_iter().map(key_to_json).collect());
         return Ok(());
     }
     let header = ["NAME", "TENANTS", "PERMISSIONS", "CREATED", "EXPIRES"].map(str::to_owned);
-    let row = |key: KeyInfo| {
+    let rows = keys.into_iter().map(|key| {
         let may = match (key.is_operator, key.is_read_only) {
             (true, true) => "observe the cluster".into(),
             (true, false) => "operate the cluster".into(),
             (false, _) => key.scopes.join(","),
         };
         [key.name, key.tenants.join(","), may, age(Some(key.created_ms)), expiry(key.expires_ms)]
-    };
-    print!("{}", table([header].into_iter().chain(keys.into_iter().map(row)).collect()));
+    });
+    print!("{}", table([header].into_iter().chain(rows).collect()));
     Ok(())
+}
+
+fn key_to_json(key: KeyInfo) -> Value {
+    let KeyInfo { name, tenants, scopes, is_operator, is_read_only, created_ms, expires_ms } = key;
+    json!({
+        "name": name,
+        "tenants": tenants,
+        "scopes": scopes,
+        "operator": is_operator,
+        "read_only": is_read_only,
+        "created_ms": created_ms,
+        "expires_ms": expires_ms,
+    })
 }
 
 async fn recover(admin: AdminArgs) -> Result<()> {

@@ -223,7 +223,7 @@ async fn backfill(
 fn print_list(ListRulesResponse { groups, backfills, unreadable }: &ListRulesResponse) {
     let header = ["FILE", "GROUP", "RULES", "INTERVAL", "EVALUATED", "TOOK", "FIRING", "PENDING"]
         .map(str::to_owned);
-    let row = |group: &RuleGroupStatus| {
+    let rows = groups.iter().map(|group| {
         let RuleGroupStatus {
             file,
             name,
@@ -246,8 +246,8 @@ fn print_list(ListRulesResponse { groups, backfills, unreadable }: &ListRulesRes
             firing.to_string(),
             pending.to_string(),
         ]
-    };
-    print!("{}", table([header].into_iter().chain(groups.iter().map(row)).collect()));
+    });
+    print!("{}", table([header].into_iter().chain(rows).collect()));
     for error in unreadable {
         println!("Error: {error}");
     }

@@ -95,9 +95,6 @@ async fn list(service: Option<String>, TenantArgs { tenant, admin }: TenantArgs)
         admin.call(async |core| core.list_templates(request).await).await?.templates;
     templates.retain(|template| service.as_ref().is_none_or(|name| *name == template.service));
     let header = ["SERVICE", "STATE", "ADDED", "TEMPLATE"].map(str::to_owned);
-    let row = |SpanNameTemplate { service, text, state, added_ms }| {
-        [printable(&service), state, age(Some(added_ms)), printable(&text)]
-    };
     match admin.output {
         Output::Json => print_json(&json!(templates)),
         Output::Table if templates.is_empty() => {
@@ -106,10 +103,13 @@ async fn list(service: Option<String>, TenantArgs { tenant, admin }: TenantArgs)
                 service.map_or("The tenant".into(), |name| format!("The service {name:?}"))
             );
         }
-        Output::Table => print!(
-            "{}",
-            table([header].into_iter().chain(templates.into_iter().map(row)).collect())
-        ),
+        Output::Table => {
+            let rows =
+                templates.into_iter().map(|SpanNameTemplate { service, text, state, added_ms }| {
+                    [printable(&service), state, age(Some(added_ms)), printable(&text)]
+                });
+            print!("{}", table([header].into_iter().chain(rows).collect()));
+        }
     }
     Ok(())
 }

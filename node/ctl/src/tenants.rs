@@ -183,11 +183,13 @@ fn print_table(tenants: &[TenantStatus]) {
         "DISK",
     ]
     .map(str::to_owned);
-    let totals = || tenants.iter().filter_map(|tenant| tenant.total.as_ref());
     let resources: [fn(&TenantUse) -> f64; 3] =
         [|used| used.cpus, |used| used.memory_bytes as f64, |used| used.stored_bytes as f64];
-    let resources = resources.map(|amount| (amount, totals().map(amount).sum::<f64>()));
-    let row = |tenant: &TenantStatus| {
+    let resources = resources.map(|amount| {
+        let totals = tenants.iter().filter_map(|tenant| tenant.total.as_ref());
+        (amount, totals.map(amount).sum::<f64>())
+    });
+    let rows = tenants.iter().map(|tenant| {
         let total = tenant.total.clone().unwrap_or_default();
         let highest = tenant.highest.clone().unwrap_or_default();
         let usage = |field: fn(&TenantUse) -> f64, limit: Option<u64>| match limit {
@@ -214,6 +216,6 @@ fn print_table(tenants: &[TenantStatus]) {
             memory,
             disk,
         ]
-    };
-    print!("{}", table([header].into_iter().chain(tenants.iter().map(row)).collect()));
+    });
+    print!("{}", table([header].into_iter().chain(rows).collect()));
 }

@@ -169,8 +169,8 @@ impl CoreProcess {
     fn observe_probes(&self, probes: &probe::Handle) {
         for (index, state) in probes.targets().iter().enumerate() {
             let probes = probes.clone();
-            let check = move || health::target(&probes.targets()[index]);
-            self.process.health().watch(&format!("probe:{}", state.target.url()), check);
+            let name = format!("probe:{}", state.target.url());
+            self.process.health().watch(&name, move || health::target(&probes.targets()[index]));
         }
         let metrics = probes.metrics().clone();
         self.process.registry().add(&[], move || metrics.read(&[]));

@@ -84,10 +84,10 @@ pub async fn run(InstallerArgs { data, join, node, wait, step }: InstallerArgs) 
         Step::Name => println!("{}", credentials.name),
         Step::FindArchive => {
             let request = &FindArchiveRequest { proof: Some(key.prove("FindArchive", "")?) };
-            let find = |mut core: RegistrationClient<Channel>| async move {
+            let found = call_any(&cores.addresses, cores.ca, |mut core| async move {
                 core.find_archive(request.clone()).await
-            };
-            match call_any(&cores.addresses, cores.ca, find).await {
+            });
+            match found.await {
                 Ok(served) => {
                     println!("{} https://{}{ARCHIVE_PATH}", served.archive_sha256, served.address);
                 }

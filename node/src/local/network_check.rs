@@ -143,8 +143,9 @@ impl Check {
         address: &str,
         findings: &mut Findings,
     ) -> Option<Millis> {
-        let describe = |_: &_| format!("{} opens a tunnel", proxy.address());
-        let tunnel = findings.note("proxy", proxy.tunnel(address).await, describe);
+        let tunnel = findings.note("proxy", proxy.tunnel(address).await, |_| {
+            format!("{} opens a tunnel", proxy.address())
+        });
         if let Some(offset) = self.verify_core(tunnel, findings).await {
             return Some(offset);
         }
@@ -156,9 +157,8 @@ impl Check {
 
     async fn directly(&self, address: &str, findings: &mut Findings) -> Option<Millis> {
         findings.resolve(address).await?;
-        let describe = |_: &_| "a direct connection works".into();
-        let stream =
-            findings.note("TCP", tributary_link::connect_directly(address).await, describe);
+        let connected = tributary_link::connect_directly(address).await;
+        let stream = findings.note("TCP", connected, |_| "a direct connection works".into());
         self.verify_core(stream, findings).await
     }
 
@@ -169,8 +169,8 @@ impl Check {
         stream: Option<TcpStream>,
         findings: &mut Findings,
     ) -> Option<Millis> {
-        let describe = |_: &_| "the core has one from the cluster's CA".into();
-        findings.note("certificate", in_time(self.clock_offset(stream?)).await, describe)
+        let offset = in_time(self.clock_offset(stream?)).await;
+        findings.note("certificate", offset, |_| "the core has one from the cluster's CA".into())
     }
 
     /// Verifies the core, and compares this machine's clock with the header `Date` of a response.
@@ -195,8 +195,9 @@ impl Check {
         let round_trip = probes.iter().flatten().min().ok_or(
             "no response: a firewall blocks UDP to this port, the MTU is below 1,228 bytes, or the core is not running",
         );
-        let describe = |took: &&Duration| format!("the round trip takes {} ms", took.as_millis());
-        findings.note("UDP", round_trip, describe);
+        findings.note("UDP", round_trip, |took| {
+            format!("the round trip takes {} ms", took.as_millis())
+        });
         if let Some(largest) = probes.iter().rposition(Option::is_some) {
             let mtu = format!(
                 "packets of {} bytes arrive, and QUIC needs 1228",
@@ -221,9 +222,11 @@ impl Check {
             TIMEOUT,
             ProtocolErrors::default(),
         );
-        let describe =
-            |(): &()| format!("it connects, and the edge's certificate has {hours} h left");
-        findings.note("link", link.connect().await, describe).is_some()
+        findings
+            .note("link", link.connect().await, |()| {
+                format!("it connects, and the edge's certificate has {hours} h left")
+            })
+            .is_some()
     }
 }
 

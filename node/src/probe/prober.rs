@@ -62,20 +62,22 @@ impl Handle {
 
     /// The targets as the API reports them.
     pub fn report(&self) -> Vec<ProbedTarget> {
-        let report = |state: &TargetState| ProbedTarget {
-            job: state.target.job().into(),
-            scheme: state.target.scheme(),
-            address: state.target.address().to_string(),
-            path: state.target.path().into(),
-            labels: state.target.labels.clone(),
-            interval: self.options.interval,
-            timeout: self.options.timeout,
-            health: state.health.as_str(),
-            last_error: state.last_error.clone(),
-            last_probe: state.last_probe,
-            last_duration: state.last_duration,
-        };
-        self.targets().iter().map(report).collect()
+        self.targets()
+            .iter()
+            .map(|state| ProbedTarget {
+                job: state.target.job().into(),
+                scheme: state.target.scheme(),
+                address: state.target.address().to_string(),
+                path: state.target.path().into(),
+                labels: state.target.labels.clone(),
+                interval: self.options.interval,
+                timeout: self.options.timeout,
+                health: state.health.as_str(),
+                last_error: state.last_error.clone(),
+                last_probe: state.last_probe,
+                last_duration: state.last_duration,
+            })
+            .collect()
     }
 }
 

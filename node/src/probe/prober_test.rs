@@ -18,8 +18,9 @@ fn registry() -> Registry {
     waits.observe(0.25);
     let total = MetricSpec::new(MetricKind::Counter, "test_total", "Test.");
     let seconds = MetricSpec::new(MetricKind::Histogram, "test_seconds", "Test.");
-    let collect = move || vec![total.with_value(&[], 7.0), seconds.read(&[], &waits)];
-    registry.add(&[("edge", "local")], collect);
+    registry.add(&[("edge", "local")], move || {
+        vec![total.with_value(&[], 7.0), seconds.read(&[], &waits)]
+    });
     registry
 }
 

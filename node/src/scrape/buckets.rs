@@ -36,10 +36,10 @@ impl CumulativeBuckets {
         let bounds: BTreeSet<u64> =
             group_layouts.iter().flat_map(|layout| layout.bounds_ns()).copied().collect();
         let at_or_below = |bound: Option<u64>| match bound {
-            Some(bound) => {
-                let below = |layout: &&Layout| layout.bounds_ns().partition_point(|b| *b <= bound);
-                group_layouts.iter().map(below).collect()
-            }
+            Some(bound) => group_layouts
+                .iter()
+                .map(|layout| layout.bounds_ns().partition_point(|b| *b <= bound))
+                .collect(),
             None => vec![usize::MAX; group_layouts.len()],
         };
         let bounds = bounds.into_iter().map(Some).chain([None]);

@@ -258,8 +258,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             records.push(encode_entry(entry)?);
         }
 
-        let append = || self.streams.append(self.stream, first, records.clone());
-        self.persist(append).await?;
+        self.persist(|| self.streams.append(self.stream, first, records.clone())).await?;
         for record in &records {
             self.index().push(record).map_err(io::Error::other)?;
         }

@@ -121,7 +121,8 @@ impl LogIndex {
 
     /// The entries of a range that were not purged, without their commands.
     pub(crate) fn entries(&self, range: Range<u64>) -> Vec<Entry> {
-        let entry = |index: u64| {
+        let kept = range.start.max(self.first())..range.end.min(self.next());
+        kept.map(|index| {
             let Header { leader, kind } = &*self.entries[(index - self.first()) as usize].header;
             let payload = match kind {
                 Kind::Blank => EntryPayload::Blank,
@@ -129,8 +130,8 @@ impl LogIndex {
                 Kind::Commands => EntryPayload::Normal(Proposal::Stored),
             };
             Entry { log_id: log_id(*leader, index), payload }
-        };
-        (range.start.max(self.first())..range.end.min(self.next())).map(entry).collect()
+        })
+        .collect()
     }
 
     pub(crate) fn push(&mut self, record: &Bytes) -> Result<(), StreamError> {

@@ -218,26 +218,11 @@ impl LinkedCore {
     ) -> Result<Option<Membership>, MembershipError> {
         let others =
             own.cores.iter().filter(|(id, _)| **id != self.id).map(|(_, core)| &core.address);
-        let ask = |address: String| {
-            async move {
-                let core = links
-                    .identify(&address)
-                    .await
-                    .ok()
-                    .filter(|core| core.node != self.id)
-                    .ok_or(())?;
-                let membership: Membership = Stored::decode(&core.membership).ok_or(())?;
-                // The address of a former core may belong to a stranger by now, which must not keep
-                // the others from starting.
-                if membership.cluster == own.cluster || own.cores.len() == 1 {
-                    Ok((address, membership))
-                } else {
-                    Err(())
-                }
-            }
-            .boxed()
-        };
-        let asked: Vec<_> = others.chain(&self.options.peers).cloned().map(ask).collect();
+        let asked: Vec<_> = others
+            .chain(&self.options.peers)
+            .cloned()
+            .map(|address| self.membership_at(address, links, own).boxed())
+            .collect();
         if asked.is_empty() {
             return Ok(None);
         }
@@ -249,6 +234,25 @@ impl LinkedCore {
                 Ok((membership.version > own.version).then_some(membership))
             }
             Err(()) => Ok(None),
+        }
+    }
+
+    /// Asks the core at `address` for its membership, and returns that with the address.
+    async fn membership_at(
+        &self,
+        address: String,
+        links: &CoreLinks,
+        own: &Membership,
+    ) -> Result<(String, Membership), ()> {
+        let core =
+            links.identify(&address).await.ok().filter(|core| core.node != self.id).ok_or(())?;
+        let membership: Membership = Stored::decode(&core.membership).ok_or(())?;
+        // The address of a former core may belong to a stranger by now, which must not keep the
+        // others from starting.
+        if membership.cluster == own.cluster || own.cores.len() == 1 {
+            Ok((address, membership))
+        } else {
+            Err(())
         }
     }
 

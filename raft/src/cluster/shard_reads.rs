@@ -112,7 +112,7 @@ impl OtherNodes for ShardReads {
                 found.missing = shards;
                 break;
             }
-            let ask = |(core, part): (u64, Vec<ShardId>)| {
+            let reads = parts.into_iter().map(|(core, part)| {
                 let request = request.clone();
                 async move {
                     // The first response to a query needs no search, so a core that takes this long
@@ -122,11 +122,13 @@ impl OtherNodes for ShardReads {
                         self.read(core, &part, Vec::new(), request),
                     )
                     .await;
-                    let late = |_| Err(ReadFailure::Failed("it does not answer".to_owned()));
-                    (core, part, answer.unwrap_or_else(late))
+                    let answer = answer.unwrap_or_else(|_| {
+                        Err(ReadFailure::Failed("it does not answer".to_owned()))
+                    });
+                    (core, part, answer)
                 }
-            };
-            for (core, part, answer) in join_all(parts.into_iter().map(ask)).await {
+            });
+            for (core, part, answer) in join_all(reads).await {
                 match answer {
                     Ok(answer) => {
                         shards.retain(|shard| !part.contains(shard));
@@ -172,17 +174,19 @@ impl OtherNodes for ShardReads {
             }
         }
         let request = &request;
-        let ask = |(node, shards): (u64, Vec<ShardId>)| async move {
-            let applied = |shard: &ShardId| cluster.applied_entries((*shard).into()).unwrap_or(0);
-            let entries = shards.iter().map(applied).collect();
+        let reads = by_leader.into_iter().map(|(node, shards)| async move {
+            let entries = shards
+                .iter()
+                .map(|shard| cluster.applied_entries((*shard).into()).unwrap_or(0))
+                .collect();
             let read = self.read(node, &shards, entries, request.clone());
             let answer = timeout(cluster.node.election_timeout(), read).await;
             if let Err(_) | Ok(Err(ReadFailure::Failed(_))) = answer {
                 self.avoid(node);
             }
             Some(NodeResponse { answer: answer.ok()?.ok()?, node, shards })
-        };
-        join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().collect()
+        });
+        join_all(reads).await.into_iter().flatten().collect()
     }
 
     async fn ask(&self, core: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, String> {

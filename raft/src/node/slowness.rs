@@ -146,17 +146,22 @@ mod tests {
     /// seconds of `is_slow`, beside others whose writes take `others_ms`.
     fn changes(is_slow: impl Fn(u64) -> bool, others_ms: &[u64]) -> Vec<u64> {
         let began = Instant::now();
-        let latencies = |ms: &u64| Latencies { disk_us: ms * 1000, ..Latencies::default() };
-        let others: Vec<_> = others_ms.iter().map(latencies).collect();
+        let others: Vec<_> = others_ms
+            .iter()
+            .map(|ms| Latencies { disk_us: ms * 1000, ..Latencies::default() })
+            .collect();
         let mut slowness = Slowness::default();
-        let changes = |second: &u64| {
+        let mut changes = Vec::new();
+        for second in 0..600 {
             let before = slowness.cause();
-            let disk = Some(Duration::from_millis(if is_slow(*second) { 2000 } else { 5 }));
+            let disk = Some(Duration::from_millis(if is_slow(second) { 2000 } else { 5 }));
             let waits = Waits { disk, cpu: Duration::ZERO, network: Duration::ZERO };
-            slowness.observe(began + Duration::from_secs(*second), &waits, &others, 2);
-            slowness.cause() != before
-        };
-        (0..600).filter(changes).collect()
+            slowness.observe(began + Duration::from_secs(second), &waits, &others, 2);
+            if slowness.cause() != before {
+                changes.push(second);
+            }
+        }
+        changes
     }
 
     #[test]

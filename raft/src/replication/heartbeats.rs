@@ -13,7 +13,7 @@ use tracing::{info, warn};
 use tributary_access::stored::Stored;
 use tributary_link::LinkError;
 use tributary_metadata::Membership;
-use tributary_proto::link::{Heartbeat, HeartbeatResponse, Identify, LedGroup};
+use tributary_proto::link::{Heartbeat, HeartbeatResponse, Identify};
 use tributary_runtime::Clock;
 use tributary_time::Timestamp;
 
@@ -147,9 +147,6 @@ impl RaftGroups {
         if let Some(theirs) = Membership::decode(&heartbeat.membership) {
             node.offer_membership(&theirs);
         }
-        let follow = |lead: &LedGroup| {
-            Ok(self.by_number(lead.raft_group)?.answer_leadership(heartbeat.node, lead).into())
-        };
         let is_newer = membership.version > heartbeat.membership_version;
         let good_link =
             |peer: Arc<Peer>| Some((peer.id, peer.good_round_trip()?.as_micros() as u64));
@@ -159,7 +156,10 @@ impl RaftGroups {
             followers: heartbeat
                 .leaderships
                 .iter()
-                .map(follow)
+                .map(|lead| {
+                    let group = self.by_number(lead.raft_group)?;
+                    Ok(group.answer_leadership(heartbeat.node, lead).into())
+                })
                 .collect::<Result<Vec<i32>, ReplicationError>>()?,
             membership: if is_newer { membership.encode() } else { Bytes::new() },
             now_ms: node.clock.own().as_ms(),

@@ -73,15 +73,15 @@ async fn compete(world: &World) -> Result<(), Violation> {
     let read =
         world.cores.call(|core| async move { core.control.tenants.get("contested").ok() }).await;
     let revision = read.flatten().map_or(0, |(_, spec)| spec.revision);
-    let write = |core: CoreHandle| async move {
+    let change_limits = |core: CoreHandle| async move {
         let limits = Limits { concurrent_queries: Some(between(1..1 << 40)), ..Limits::default() };
-        let spec = |_| TenantSpec { revision, limits, ..TenantSpec::default() };
+        let tenant = Tenant::new("contested").expect("a valid name");
         core.control
             .tenants
-            .apply(Tenant::new("contested").expect("a valid name"), spec, false)
+            .apply(tenant, |_| TenantSpec { revision, limits, ..TenantSpec::default() }, false)
             .await
     };
-    let responses = join_all((0..3).map(|_| world.cores.call(write))).await;
+    let responses = join_all((0..3).map(|_| world.cores.call(change_limits))).await;
     match responses.iter().flatten().flatten().count() {
         0 | 1 => Ok(()),
         winners => violated(NAME, format!("{winners} operators have changed revision {revision}")),

@@ -144,11 +144,9 @@ async fn limit_groups(cores: &Cores) {
     cores
         .retry(|core: CoreHandle| async move {
             let limits = Limits { label_sets: Some(8), ..Limits::default() };
+            let tenant = Tenant::new(CROWDED).expect("a valid name");
             let spec = |revision| TenantSpec { revision, limits, ..TenantSpec::default() };
-            core.control
-                .tenants
-                .apply(Tenant::new(CROWDED).expect("a valid name"), spec, false)
-                .await
+            core.control.tenants.apply(tenant, spec, false).await
         })
         .await;
 }

@@ -108,9 +108,11 @@ pub(super) async fn an_edge_whose_clock_was_ahead_is_late_once_it_is_cut_off(cor
 pub(super) async fn an_edge_that_boots_in_1970_loses_nothing(cores: &Cores) {
     let blocked = &cores.surroundings.network.blocked;
     for shard in (0..cores.surroundings.plan.shards).map(ShardId) {
-        let expire = || ShardCommand::ExpireProducers { until: now() - 400 * Millis::DAY };
         cores
-            .retry(|core| async move { core.cluster.store().propose(shard, expire()).await })
+            .retry(|core| async move {
+                let expire = ShardCommand::ExpireProducers { until: now() - 400 * Millis::DAY };
+                core.cluster.store().propose(shard, expire).await
+            })
             .await;
     }
     let edge = EdgeNode::start(1, "north", cores).await;

@@ -127,8 +127,10 @@ async fn add_tenant(cores: &Cores, name: &'static str) {
     cores
         .retry(|core| async move {
             let tenant = Tenant::new(name).expect("a valid name");
-            let spec = |revision| TenantSpec { revision, ..TenantSpec::default() };
-            core.control.tenants.apply(tenant, spec, false).await
+            core.control
+                .tenants
+                .apply(tenant, |revision| TenantSpec { revision, ..TenantSpec::default() }, false)
+                .await
         })
         .await;
 }

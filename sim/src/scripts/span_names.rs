@@ -26,10 +26,10 @@ pub(super) async fn templates_are_learned_although_the_leader_and_an_edge_lose_p
 ) {
     // With this limit, only the samples show that there are over 1,000 names.
     limit(cores, Limits { label_values: Some(50), ..Limits::default() }).await;
-    let file = || FileChange { name: "jobs.yml".into(), text: RULE.into() };
     cores
         .retry(|core| async move {
-            core.rules.apply(&Tenant::default(), Author::Operator, vec![file()]).await
+            let file = FileChange { name: "jobs.yml".into(), text: RULE.into() };
+            core.rules.apply(&Tenant::default(), Author::Operator, vec![file]).await
         })
         .await;
     let edges = join_all(

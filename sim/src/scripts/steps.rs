@@ -18,7 +18,7 @@ use tributary_store::StoreHandle;
 use tributary_time::{Millis, Timestamp};
 
 use crate::clock::now;
-use crate::cluster::{CoreNode, Cores, EdgeNode, Exit, RequestFilter, RunningEdge};
+use crate::cluster::{CoreNode, Cores, EdgeNode, Exit, RequestFilter};
 use crate::invariants;
 use crate::traffic::plain_request;
 
@@ -140,9 +140,9 @@ impl EdgeNode {
             body: encode_write_request(&[series], Version::Two).into(),
             memory: Box::new(()),
         };
-        let write =
-            |life: RunningEdge| async move { life.remote_write.write(request).await.is_ok() };
-        self.machine.call(write).await == Some(true)
+        let written =
+            self.machine.call(|life| async move { life.remote_write.write(request).await.is_ok() });
+        written.await == Some(true)
     }
 }
 

@@ -102,8 +102,11 @@ pub(super) async fn what_a_survivor_has_missed_is_a_loss_until_it_is_acknowledge
     edge.send_span("after").await;
     cores.await_calls("before|missed|after", 2).await;
 
-    let losses = || survivor.handle().cluster.metadata().losses.all().to_vec();
-    until(|| losses().iter().any(|loss| loss.causes.contains(&LossCause::MissingBatches))).await;
+    until(|| {
+        let losses = survivor.handle().cluster.metadata().losses.all().to_vec();
+        losses.iter().any(|loss| loss.causes.contains(&LossCause::MissingBatches))
+    })
+    .await;
     let level = async || cores.status().await.expect("the core runs").health().level;
     let warnings = async || cores.query("up").await.expect("the core runs").warnings.concat();
     assert_eq!(level().await, HealthLevel::Unhealthy);

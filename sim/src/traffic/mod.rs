@@ -48,7 +48,7 @@ pub(crate) fn request(number: usize) -> SentRequest {
 
 /// A request with one ordinary span of each service, which ends now.
 pub(crate) fn plain_request(services: &[String]) -> Bytes {
-    let plain = |service: &String| SentSpan {
+    let spans = services.iter().map(|service| SentSpan {
         tenant: Tenant::default(),
         service: service.clone(),
         name: NAMES[0].into(),
@@ -60,8 +60,8 @@ pub(crate) fn plain_request(services: &[String]) -> Bytes {
         calls: 1,
         pod: None,
         tokens: None,
-    };
-    encode(&services.iter().map(plain).collect::<Vec<_>>())
+    });
+    encode(&spans.collect::<Vec<_>>())
 }
 
 fn span(tenant: &Tenant) -> SentSpan {

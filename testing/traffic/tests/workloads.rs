@@ -11,8 +11,8 @@ const END_NS: u64 = 1_700_000_003_000_000_000;
 #[test]
 fn spans_stay_the_same() {
     let varied = Shape { shuffled: true, distinct_values: true, ..Shape::new(50, 100) };
-    let batch = |shape| spans::requests(&shape, 1, 3, END_NS, 1_000_000).unwrap();
-    let checksums = [Shape::default(), varied].map(|shape| checksum(batch(shape).bodies));
+    let checksums = [Shape::default(), varied]
+        .map(|shape| checksum(spans::requests(&shape, 1, 3, END_NS, 1_000_000).unwrap().bodies));
     assert_eq!(checksums, [3_052_953_581, 2_907_285_090]);
 }
 

@@ -176,12 +176,12 @@ mod tests {
     type TestField<'a> = (&'a str, u64, &'a [(&'a str, u64)]);
 
     fn members(count: u64, fields: &[TestField<'_>]) -> Cardinality {
-        let field = |(name, values, largest): &TestField<'_>| FieldValues {
+        let fields = fields.iter().map(|(name, values, largest)| FieldValues {
             name: (*name).to_owned(),
             values: *values,
             largest: largest.iter().map(|(value, members)| ((*value).into(), *members)).collect(),
-        };
-        Cardinality { count, fields: fields.iter().map(field).collect(), ..Cardinality::default() }
+        });
+        Cardinality { count, fields: fields.collect(), ..Cardinality::default() }
     }
 
     fn pairs(stats: Vec<Stat>) -> Vec<(String, u64)> {

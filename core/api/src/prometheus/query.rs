@@ -54,8 +54,10 @@ impl Api {
     ) -> Result<String, String> {
         let parameters = Parameters(parameters);
         let description = QueryDescription::new("ctl plan", parameters.get("query").unwrap_or(""));
-        let work = |api, admitted| run_for_stats(api, admitted, Parameters(parameters.0.clone()));
-        self.serve_ctl(&tenant, description, work).await
+        self.serve_ctl(&tenant, description, |api, admitted| {
+            run_for_stats(api, admitted, Parameters(parameters.0.clone()))
+        })
+        .await
     }
 }
 

@@ -61,9 +61,11 @@ pub(crate) async fn targets(
         _ => return Err(ApiError::bad_parameter("state", "active, dropped or any is expected")),
     };
     let pool = parameters.get("scrapePool");
-    let wanted =
-        |target: &&ProbedTarget| wants_active && pool.is_none_or(|pool| pool == target.job);
-    let active = targets.iter().filter(wanted).map(active).collect();
+    let active = targets
+        .iter()
+        .filter(|target| wants_active && pool.is_none_or(|pool| pool == target.job))
+        .map(active)
+        .collect();
     let dropped = targets.iter().map(|target| (&*target.job, 0)).collect();
     let found =
         Targets { active_targets: active, dropped_targets: [], dropped_target_counts: dropped };

@@ -131,10 +131,9 @@ pub(crate) async fn read_whole_body(
     size: Limit,
     time: Duration,
 ) -> Result<Bytes, ApiError> {
-    let late = |_| {
+    let read = timeout(time, read_body(body, size)).await.map_err(|_| {
         ApiError::new(ApiErrorKind::SlowForm, format!("the body did not arrive within {time:?}"))
-    };
-    let read = timeout(time, read_body(body, size)).await.map_err(late)?;
+    })?;
     read.map_err(|error| match error {
         BodyError::TooLarge(_) => {
             ApiError::new(ApiErrorKind::TooLarge, format!("{error}; split the request"))

@@ -276,8 +276,10 @@ impl Bucket {
         let path = path(name);
         let bytes = content.len() as u64;
         self.usage.puts.add(1);
-        let put = || self.store.put_opts(&path, content.clone().into(), PutMode::Create.into());
-        match self.retry(put).await {
+        let written = self
+            .retry(|| self.store.put_opts(&path, content.clone().into(), PutMode::Create.into()))
+            .await;
+        match written {
             Ok(_) => self.usage.uploaded_bytes.add(bytes),
             Err(Error::AlreadyExists { .. }) => return Ok(false),
             Err(error) => return Err(error.into()),

@@ -42,14 +42,12 @@ impl Retention {
 
     /// The time before which no restore needs a log object.
     pub(crate) fn log_from(self, manifests: &[ManifestName]) -> Timestamp {
-        let shard_log_from = |names: &[ManifestName]| match newest_until(names, self.point_in_time)
-        {
-            Some(base) => base.log_from,
-            None => names.iter().map(|name| name.log_from).fold(Timestamp::MAX, Timestamp::min),
-        };
         by_shard(manifests)
             .values()
-            .map(|names| shard_log_from(names))
+            .map(|names| match newest_until(names, self.point_in_time) {
+                Some(base) => base.log_from,
+                None => names.iter().map(|name| name.log_from).fold(Timestamp::MAX, Timestamp::min),
+            })
             .min()
             .unwrap_or(Timestamp::MIN)
     }

@@ -138,11 +138,12 @@ impl Selector {
         self.log
             .retain(|name, known| known.index.is_some() && listed.get(name) == Some(&known.bytes));
         listed.retain(|name, _| !self.log.contains_key(name));
-        let read = |(name, bytes)| async move {
-            let index = unless_damaged(bucket.log_index(name, bytes).await)?;
-            Result::Ok((name, LogObject { bytes, index }))
-        };
-        let mut objects = stream::iter(listed).map(read).buffer_unordered(SMALL_READS);
+        let mut objects = stream::iter(listed)
+            .map(|(name, bytes)| async move {
+                let index = unless_damaged(bucket.log_index(name, bytes).await)?;
+                Result::Ok((name, LogObject { bytes, index }))
+            })
+            .buffer_unordered(SMALL_READS);
         while let Some((name, object)) = objects.try_next().await? {
             self.log.insert(name, object);
         }

@@ -170,7 +170,7 @@ async fn upload_files(
 ) -> Result<()> {
     let Part { shard, files, .. } = &manifest.parts[0];
     let read = uploader.cluster.store().read_export(export, *shard).await?;
-    let upload = |file: FileSum| {
+    let upload_if_missing = |file: FileSum| {
         let name = TableName { shard: *shard, hash: file.hash };
         let content = read(file.name.clone());
         async move {
@@ -190,7 +190,7 @@ async fn upload_files(
             Ok(())
         }
     };
-    stream::iter(files.clone()).map(upload).buffer_unordered(UPLOADS).try_collect().await
+    stream::iter(files.clone()).map(upload_if_missing).buffer_unordered(UPLOADS).try_collect().await
 }
 
 /// Deletes the shard's expired manifests, and then the files that no manifest names.

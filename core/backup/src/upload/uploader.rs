@@ -32,9 +32,9 @@ impl Uploader {
         let cluster = &self.cluster;
         let membership = cluster.membership();
         // Otherwise each core would reset the progress of the other.
-        let differs = |url: &str| !url.is_empty() && url != self.bucket.url;
+        let is_other_url = |url: &str| !url.is_empty() && url != self.bucket.url;
         if let Some((_, core)) = membership.staying().find(|(id, core)| {
-            *id != cluster.id() && cluster.is_up(*id) && differs(&core.backup_url)
+            *id != cluster.id() && cluster.is_up(*id) && is_other_url(&core.backup_url)
         }) {
             return Err(BackupError::OtherUrl { core: core.name.clone() });
         }

@@ -86,8 +86,9 @@ mod tests {
 
     #[test]
     fn shards_stop_before_the_built_in_edge() {
-        let state = |free_mib| (disk(free_mib, 64).is_nearly_full(), disk(free_mib, 64).is_full());
-        assert_eq!([2048, 2047, 1023].map(state), [(false, false), (true, false), (true, true)]);
+        let states = [2048, 2047, 1023]
+            .map(|free_mib| (disk(free_mib, 64).is_nearly_full(), disk(free_mib, 64).is_full()));
+        assert_eq!(states, [(false, false), (true, false), (true, true)]);
     }
 
     #[test]

@@ -127,10 +127,11 @@ impl EdgeRegistry {
         let complete_to_ms = |id: &str| {
             complete_to.get(id).copied().filter(|to| *to > Timestamp::MIN).map(Timestamp::as_ms)
         };
-        let status = |(id, member): (&String, &EdgeMember)| {
+        let mut edges = Vec::new();
+        for (id, member) in state.edges.iter().filter(|(_, member)| !member.is_core()) {
             let report =
                 reports.iter().find(|report| report.id == *id).cloned().unwrap_or_default();
-            EdgeStatus {
+            edges.push(EdgeStatus {
                 name: member.name.to_string(),
                 region: member.region.clone(),
                 id: id.clone(),
@@ -141,10 +142,8 @@ impl EdgeRegistry {
                 is_lagging: report.registry_version < state.tenant_registry.version
                     && member.is_awaited(),
                 ..report
-            }
-        };
-        let mut edges: Vec<_> =
-            state.edges.iter().filter(|(_, member)| !member.is_core()).map(status).collect();
+            });
+        }
         edges.extend(
             self.own
                 .iter()

@@ -259,10 +259,10 @@ impl RowFilter<'_> {
                 }
             }
         }
-        let with_tenant = |((tenant, ..), ids): ((Tenant, _, _), BTreeSet<u128>)| {
-            ids.into_iter().map(move |id| (tenant.clone(), id))
-        };
-        Ok(unknown.into_iter().flat_map(with_tenant).collect())
+        Ok(unknown
+            .into_iter()
+            .flat_map(|((tenant, ..), ids)| ids.into_iter().map(move |id| (tenant.clone(), id)))
+            .collect())
     }
 
     /// Records a data loss for rows that are dropped because they are outside the edge's scope,

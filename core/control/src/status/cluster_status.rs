@@ -421,11 +421,11 @@ fn merge<'a>(
     ids: impl Iterator<Item = RaftGroupId>,
     reports: impl Iterator<Item = &'a ShardStatus>,
 ) -> Vec<ShardStatus> {
-    let missing = |RaftGroupId(shard)| {
+    let mut merged = BTreeMap::new();
+    for RaftGroupId(shard) in ids {
         let failure = "no reachable core has a healthy replica".into();
-        (shard, ShardStatus { shard, failure, ..ShardStatus::default() })
-    };
-    let mut merged: BTreeMap<_, _> = ids.map(missing).collect();
+        merged.insert(shard, ShardStatus { shard, failure, ..ShardStatus::default() });
+    }
     for report in reports {
         let Some(shard) = merged.get_mut(&report.shard) else { continue };
         if report.failure.is_empty() {

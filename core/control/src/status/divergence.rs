@@ -68,15 +68,14 @@ mod tests {
 
     /// Checks replicas, each with its core, entries and digest. Returns the cores that are blamed.
     fn blamed(divergence: &Divergence, replicas: &[(&str, u64, u64)]) -> Vec<String> {
-        let replica = |&(node, entries, digest): &(&str, u64, u64)| ReplicaStatus {
+        let replicas = replicas.iter().map(|&(node, entries, digest)| ReplicaStatus {
             node: node.into(),
             entries,
             digest: Some(digest),
             is_current: true,
             ..ReplicaStatus::default()
-        };
-        let replicas = replicas.iter().map(replica).collect();
-        let mut group = ShardStatus { replicas, ..ShardStatus::default() };
+        });
+        let mut group = ShardStatus { replicas: replicas.collect(), ..ShardStatus::default() };
         divergence.check(&mut group);
         assert_eq!(group.has_diverged, divergence.count() > 0);
         divergence.cores().into_iter().collect()

@@ -41,18 +41,20 @@ impl EdgeReports {
     /// Returns all reports. Other cores ask for them, since each edge reports to only one core.
     pub(crate) fn all(&self) -> Vec<EdgeStatus> {
         let reports = self.by_edge.lock();
-        let status = |(id, report): (&EdgeId, &EdgeReport)| EdgeStatus {
-            id: id.to_string(),
-            reported_ms: Some(report.arrived_at.as_ms()),
-            waiting_messages: report.waiting_messages,
-            waiting_bytes: report.waiting_bytes,
-            registry_version: report.registry_version,
-            clock_offset_ms: report.clock_offset.map(Millis::as_ms),
-            link: report.link,
-            is_connected: self.is_recent(report),
-            ..EdgeStatus::default()
-        };
-        reports.iter().map(status).collect()
+        reports
+            .iter()
+            .map(|(id, report)| EdgeStatus {
+                id: id.to_string(),
+                reported_ms: Some(report.arrived_at.as_ms()),
+                waiting_messages: report.waiting_messages,
+                waiting_bytes: report.waiting_bytes,
+                registry_version: report.registry_version,
+                clock_offset_ms: report.clock_offset.map(Millis::as_ms),
+                link: report.link,
+                is_connected: self.is_recent(report),
+                ..EdgeStatus::default()
+            })
+            .collect()
     }
 
     /// Returns the tenants' usage on the connected edges.

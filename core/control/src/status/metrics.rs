@@ -81,9 +81,10 @@ impl NodeMetrics<'_> {
                 Some((state.edges.get(&edge.id)?.name.short(), edge.clock_offset_ms? / 1000))
             })
             .collect();
-        let metric =
-            |(name, offset_s): (&str, i64)| EDGE_CLOCK_OFFSET.with_value(&[name], offset_s as f64);
-        by_name.into_iter().map(metric).collect()
+        by_name
+            .into_iter()
+            .map(|(name, offset_s)| EDGE_CLOCK_OFFSET.with_value(&[name], offset_s as f64))
+            .collect()
     }
 
     fn installations(&self, now: Timestamp) -> Vec<Metric> {

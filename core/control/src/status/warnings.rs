@@ -244,11 +244,12 @@ mod tests {
                 .collect::<BTreeMap<_, _>>()
         };
         let in_use = Settings::from_names(&named(in_use_days));
-        let command = |warning: String| {
-            let quoted = warning.split('\'').nth(1).unwrap();
-            quoted.replace("tributary ctl settings set store.retention.", "")
-        };
-        about_configuration("core-1", &named(configured_days), in_use).map(command).collect()
+        about_configuration("core-1", &named(configured_days), in_use)
+            .map(|warning| {
+                let quoted = warning.split('\'').nth(1).unwrap();
+                quoted.replace("tributary ctl settings set store.retention.", "")
+            })
+            .collect()
     }
 
     #[test]

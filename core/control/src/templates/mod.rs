@@ -88,9 +88,11 @@ impl Templates {
 
     pub(crate) fn collect(&self) -> Vec<Metric> {
         let registry = self.cluster.access().tenant_registry();
-        let applies = |tenant: &&Tenant| registry.template_mode(tenant) == TemplateMode::Apply;
         let mut metrics = Vec::new();
-        for tenant in registry.templates.keys().filter(applies) {
+        for tenant in registry.templates.keys() {
+            if registry.template_mode(tenant) != TemplateMode::Apply {
+                continue;
+            }
             for (service, own) in registry.services_with_templates(tenant) {
                 let learned = own.in_state(TemplateState::Learned).count();
                 if learned > 0 {

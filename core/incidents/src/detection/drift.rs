@@ -51,8 +51,9 @@ pub(super) async fn read_hours(
     let mut by_subject = BTreeMap::new();
     let mut add = |Row { slice, target, steps }: Row<'_>| {
         let subject = Subject { slice: slice.with_all_regions(), target: target.clone() };
-        let empty = || SameHours([Totals::default().lasting(Millis::HOUR); EARLIER_DAYS + 1]);
-        let SameHours(hours) = by_subject.entry(subject).or_insert_with(empty);
+        let SameHours(hours) = by_subject.entry(subject).or_insert_with(|| {
+            SameHours([Totals::default().lasting(Millis::HOUR); EARLIER_DAYS + 1])
+        });
         for (day, totals) in steps {
             hours[*day] += *totals;
         }

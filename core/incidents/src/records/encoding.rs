@@ -28,7 +28,6 @@ const PHASES: [Phase; 3] = [Phase::Open, Phase::Ended, Phase::Accepted];
 impl Record {
     pub fn to_message(&self) -> proto::Record {
         let incident = self.incident.clone();
-        let revision = |Revision { at, text }| proto::Revision { at_ms: at.as_ms(), text };
         proto::Record {
             id: incident.id,
             service: incident.service,
@@ -48,7 +47,7 @@ impl Record {
             added_seconds: incident.impact.added_seconds,
             missing_requests: incident.impact.missing_requests,
             text: incident.text,
-            revisions: incident.revisions.into_iter().map(revision).collect(),
+            revisions: incident.revisions.into_iter().map(write_revision).collect(),
             alert_labels: self
                 .alert_labels
                 .iter()
@@ -62,8 +61,6 @@ impl Record {
         let proto::Record { failed_requests, added_seconds, missing_requests, is_drift, .. } =
             message;
         let root = read_node(message.root.unwrap_or_default());
-        let revision =
-            |proto::Revision { at_ms, text }| Revision { at: Timestamp::from_ms(at_ms), text };
         let incident = Incident {
             id: message.id,
             service: message.service,
@@ -82,10 +79,13 @@ impl Record {
             calls: message.calls.into_iter().map(read_call).collect(),
             impact: Impact { failed_requests, added_seconds, missing_requests },
             text: message.text,
-            revisions: message.revisions.into_iter().map(revision).collect(),
+            revisions: message.revisions.into_iter().map(read_revision).collect(),
         };
-        let symptom = |symptom| Symptom { is_drift, ..read_symptom(symptom) };
-        let symptoms = message.symptoms.into_iter().map(symptom).collect();
+        let symptoms = message
+            .symptoms
+            .into_iter()
+            .map(|symptom| Symptom { is_drift, ..read_symptom(symptom) })
+            .collect();
         Record { incident, alert_labels: Labels::from_pairs(message.alert_labels), symptoms }
     }
 }
@@ -102,11 +102,6 @@ impl Progress {
             gaps,
             problem,
         } = self.clone();
-        let gap = |Gap { region, since, until }| proto::Gap {
-            region,
-            since_ms: since.as_ms(),
-            until_ms: until.as_ms(),
-        };
         let requests = requests.into_iter().map(|(hour, count)| (hour.as_ms(), count));
         proto::Progress {
             first_ms: examined_from.as_ms(),
@@ -115,17 +110,12 @@ impl Progress {
             requests_by_hour_ms: requests.collect(),
             checked_ms: checked_at.as_ms(),
             pending_hours_ms: pending.into_iter().map(Timestamp::as_ms).collect(),
-            gaps: gaps.into_iter().map(gap).collect(),
+            gaps: gaps.into_iter().map(write_gap).collect(),
             problem,
         }
     }
 
     pub fn from_message(message: proto::Progress) -> Self {
-        let gap = |proto::Gap { region, since_ms, until_ms }| Gap {
-            region,
-            since: Timestamp::from_ms(since_ms),
-            until: Timestamp::from_ms(until_ms),
-        };
         let requests = message.requests_by_hour_ms.into_iter();
         Progress {
             examined_from: Timestamp::from_ms(message.first_ms),
@@ -136,10 +126,26 @@ impl Progress {
                 .collect(),
             checked_at: Timestamp::from_ms(message.checked_ms),
             pending: message.pending_hours_ms.into_iter().map(Timestamp::from_ms).collect(),
-            gaps: message.gaps.into_iter().map(gap).collect(),
+            gaps: message.gaps.into_iter().map(read_gap).collect(),
             problem: message.problem,
         }
     }
+}
+
+fn write_revision(Revision { at, text }: Revision) -> proto::Revision {
+    proto::Revision { at_ms: at.as_ms(), text }
+}
+
+fn read_revision(proto::Revision { at_ms, text }: proto::Revision) -> Revision {
+    Revision { at: Timestamp::from_ms(at_ms), text }
+}
+
+fn write_gap(Gap { region, since, until }: Gap) -> proto::Gap {
+    proto::Gap { region, since_ms: since.as_ms(), until_ms: until.as_ms() }
+}
+
+fn read_gap(proto::Gap { region, since_ms, until_ms }: proto::Gap) -> Gap {
+    Gap { region, since: Timestamp::from_ms(since_ms), until: Timestamp::from_ms(until_ms) }
 }
 
 fn write_symptom(symptom: &Symptom) -> proto::Symptom {
@@ -243,9 +249,12 @@ mod tests {
     use super::*;
 
     fn hex(message: &impl Message) -> String {
-        let line =
-            |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        message.encode_to_vec().chunks(40).map(line).collect::<Vec<_>>().join("\n")
+        message
+            .encode_to_vec()
+            .chunks(40)
+            .map(|line| line.iter().map(|byte| format!("{byte:02x}")).collect::<String>())
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 
     /// Cores keep these bytes on disk and in backups, so they may change only together with the

@@ -263,14 +263,14 @@ mod tests {
 
     /// Adds incidents that last for a millisecond each, or go on.
     fn ledger_with(count: i64, state: IncidentState, text_bytes: usize) -> Ledger {
-        let draft = |since: Timestamp| {
+        let mut drafts = Vec::new();
+        for since in (0..count).map(Timestamp::from_ms) {
             let mut record = Record::from_message(proto::Record::default());
             let until = (state != IncidentState::Ongoing).then_some(since + Millis::ONE);
             let text = "x".repeat(text_bytes);
             record.incident = Incident { state, since, until, text, ..record.incident };
-            record
-        };
-        let drafts = (0..count).map(Timestamp::from_ms).map(draft).collect();
+            drafts.push(record);
+        }
         let mut ledger = Ledger::default();
         let covers = Record::is_ongoing;
         let now = Timestamp::from_ms(count);

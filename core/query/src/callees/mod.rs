@@ -200,13 +200,13 @@ mod tests {
     use super::*;
 
     fn series(service: &str, peer: &str, ids: &[u8]) -> SeriesExemplars {
-        let call = |id: &u8| {
+        let calls = ids.iter().map(|id| {
             Exemplar::for_call(SpanIds { trace: [1; 16], span: [*id; 8] }, Timestamp::EPOCH)
-        };
+        });
         let labels = Labels::from_pairs([("service_name", service), (PEER, peer)]);
         SeriesExemplars {
             labels,
-            exemplars: ids.iter().map(call).collect(),
+            exemplars: calls.collect(),
             unit_ns: 1,
             sample_exemplars: Vec::new(),
         }

@@ -65,12 +65,12 @@ impl Operator for ByStep {
         let (labels, rows) = &groups[unit];
         let columns = &input.columns;
         let width = columns.width();
-        let values = |step| rows.iter().filter_map(move |row| columns.cell(*row, step));
         match kind {
             ByStepKind::Quantile(quantiles) => {
                 let mut row = Columns::absent(1, width, meter)?;
                 for (step, q) in quantiles.iter().enumerate() {
-                    let mut group_values: Vec<f64> = values(step).collect();
+                    let mut group_values: Vec<f64> =
+                        rows.iter().filter_map(|row| columns.cell(*row, step)).collect();
                     let (results, present) = row.row_mut(0);
                     present[step] = !group_values.is_empty();
                     results[step] = quantile(*q, &mut group_values);

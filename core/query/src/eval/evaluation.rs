@@ -236,12 +236,12 @@ impl Evaluation {
 
     fn scalar_of_vector(&mut self) -> Result<(), Error> {
         let frame = self.pop_floats()?;
-        let value = |step| {
+        let values = (0..self.steps.count()).map(|step| {
             let mut found = (0..frame.rows()).filter_map(|row| frame.columns.cell(row, step));
             let first = found.next();
             if found.next().is_none() { first.unwrap_or(f64::NAN) } else { f64::NAN }
-        };
-        self.push_scalar((0..self.steps.count()).map(value).collect())
+        });
+        self.push_scalar(values.collect())
     }
 
     fn top(&mut self, kept_first: KeptFirst, grouping: &Grouping) -> Result<(), Error> {

@@ -330,8 +330,8 @@ mod tests {
 
     #[test]
     fn rows_with_the_same_labels_at_the_same_time_are_an_error() {
-        let conflict = || frame(&[("a", [Some(1.0), None]), ("b", [Some(1.0), None])]);
-        assert!(matches!(conflict().without_names(), Err(Error::SameLabels)));
+        let conflict = frame(&[("a", [Some(1.0), None]), ("b", [Some(1.0), None])]);
+        assert!(matches!(conflict.without_names(), Err(Error::SameLabels)));
         let at_different_times = frame(&[("a", [Some(1.0), None]), ("b", [None, Some(2.0)])]);
         assert!(matches!(at_different_times.without_names_strict(), Err(Error::SameLabels)));
     }

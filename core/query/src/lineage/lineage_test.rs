@@ -79,12 +79,15 @@ fn result_names_the_series_from_which_it_is_made() {
         ("absent(a)", "a"),
         ("sum by (service) (requests{region='us', slo='x'})", "calls server us service"),
     ] {
-        let describe = |source: &Source| {
-            let values = source.matchers.iter().map(Matcher::value);
-            let shared = source.shared_labels(&result).map(|(name, _)| name);
-            values.chain(shared).collect::<Vec<_>>().join(" ")
-        };
-        let found: Vec<_> = lineage(query).sources.iter().map(describe).collect();
+        let found: Vec<_> = lineage(query)
+            .sources
+            .iter()
+            .map(|source| {
+                let values = source.matchers.iter().map(Matcher::value);
+                let shared = source.shared_labels(&result).map(|(name, _)| name);
+                values.chain(shared).collect::<Vec<_>>().join(" ")
+            })
+            .collect();
         assert_eq!(found.join(", "), expected, "{query}");
     }
 }

@@ -20,15 +20,15 @@ pub fn parse_selector(text: &str) -> Result<Vec<Matcher>, Error> {
 /// server.
 pub fn written_matchers(text: &str) -> Result<Vec<(String, MatchOp, String)>, Error> {
     let written = guard::check(text, &mut RegexBudget::default())?.written_patterns;
-    let parts = |matcher: Matcher| {
+    let matchers = parse_selector(text)?.into_iter().map(|matcher| {
         let is_pattern = matches!(matcher.op(), MatchOp::Regex | MatchOp::NotRegex);
         let value = match written.get(matcher.value()) {
             Some(pattern) if is_pattern => pattern,
             _ => matcher.value(),
         };
         (matcher.name().into(), matcher.op(), value.into())
-    };
-    Ok(parse_selector(text)?.into_iter().map(parts).collect())
+    });
+    Ok(matchers.collect())
 }
 
 /// Parses all selectors of a request, such as its `match[]` parameters. They share the limits on
@@ -36,13 +36,15 @@ pub fn written_matchers(text: &str) -> Result<Vec<(String, MatchOp, String)>, Er
 pub fn parse_selectors(texts: &[&str]) -> Result<Vec<Vec<Matcher>>, Error> {
     Limit::SELECTORS.check(texts.len())?;
     let mut regexes = RegexBudget::default();
-    let parse = |text: &&str| {
-        if is_only_a_metric_name(text) {
-            return Ok(vec![Matcher::new(METRIC_NAME, MatchOp::Equal, *text)?]);
-        }
-        plain_matchers(parse_within(text, &mut regexes)?)
-    };
-    texts.iter().map(parse).collect()
+    texts
+        .iter()
+        .map(|text| {
+            if is_only_a_metric_name(text) {
+                return Ok(vec![Matcher::new(METRIC_NAME, MatchOp::Equal, *text)?]);
+            }
+            plain_matchers(parse_within(text, &mut regexes)?)
+        })
+        .collect()
 }
 
 /// True if a selector is certainly just a metric name, as most selectors of listings are, and needs

@@ -90,10 +90,15 @@ impl PhaseTimes {
 
     /// Returns the time of each phase up to `now` in seconds, including spans that are still open.
     pub(super) fn until(&self, now: Instant) -> BTreeMap<Phase, f64> {
-        let total = |watch: &Stopwatch| match watch.open_spans {
-            0 => watch.before,
-            _ => watch.before + (now - watch.started),
-        };
-        self.0.iter().map(|(phase, watch)| (*phase, seconds(total(watch)))).collect()
+        self.0
+            .iter()
+            .map(|(phase, watch)| {
+                let total = match watch.open_spans {
+                    0 => watch.before,
+                    _ => watch.before + (now - watch.started),
+                };
+                (*phase, seconds(total))
+            })
+            .collect()
     }
 }

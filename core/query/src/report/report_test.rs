@@ -45,11 +45,11 @@ async fn read(selector: &str, label_sets: usize, seconds: u32) {
         sleep(SECOND).await;
         find.record("label_sets", label_sets);
         drop(find);
-        let task = |_| {
+        let tasks = (0..4).map(|_| {
             let reading = sleep(seconds * SECOND).instrument(debug_span!(target: TARGET, "read"));
             tokio::spawn(reading)
-        };
-        join_all((0..4).map(task)).await;
+        });
+        join_all(tasks).await;
     };
     work.instrument(debug_span!(target: TARGET, "select", selector)).await;
 }

@@ -471,10 +471,10 @@ fn compare(value: Value, expected: &Expected) -> Result<(), String> {
     let expected: BTreeMap<&Labels, Samples> = expected
         .iter()
         .map(|(labels, points)| {
-            let at = |(index, value): (usize, &Option<SampleValue>)| {
+            let samples = points.iter().enumerate().filter_map(|(index, value)| {
                 value.clone().map(|value| (steps.start + index as i64 * steps.step, value))
-            };
-            (labels, points.iter().enumerate().filter_map(at).collect())
+            });
+            (labels, samples.collect())
         })
         .filter(|(_, points): &(_, BTreeMap<_, _>)| !points.is_empty())
         .collect();

@@ -68,15 +68,17 @@ async fn rows(source: &MemorySource, query: &str, seconds: (i64, i64, i64)) -> V
         panic!("not a matrix");
     };
     let (start, end, step) = seconds;
-    let row = |series: &tributary_query::RangeSeries| {
-        let times = (start..=end).step_by(step as usize);
-        let cells = times.map(|t| {
-            let point = series.points.iter().find(|(time, _)| *time == at(t));
-            point.map_or("-".to_owned(), |(_, value)| value.to_string())
-        });
-        format!("{} {}", series.labels, cells.collect::<Vec<_>>().join(" "))
-    };
-    matrix.iter().map(row).collect()
+    matrix
+        .iter()
+        .map(|series| {
+            let times = (start..=end).step_by(step as usize);
+            let cells = times.map(|t| {
+                let point = series.points.iter().find(|(time, _)| *time == at(t));
+                point.map_or("-".to_owned(), |(_, value)| value.to_string())
+            });
+            format!("{} {}", series.labels, cells.collect::<Vec<_>>().join(" "))
+        })
+        .collect()
 }
 
 async fn error(source: &MemorySource, query: &str) -> String {

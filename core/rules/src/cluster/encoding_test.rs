@@ -18,8 +18,11 @@ fn check<T: Document + PartialEq + Debug>(document: T, expected: Expect) {
     let packed = pack(&document);
     assert_eq!(unpack::<T>(&packed).unwrap(), document);
     let bytes = zstd::decode_all(&*packed).unwrap();
-    let hex = |line: &[u8]| line.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    expected.assert_eq(&bytes.chunks(40).map(hex).collect::<Vec<_>>().join("\n"));
+    let lines: Vec<String> = bytes
+        .chunks(40)
+        .map(|line| line.iter().map(|byte| format!("{byte:02x}")).collect())
+        .collect();
+    expected.assert_eq(&lines.join("\n"));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tributary_incidents::{Progress, Record};
 use tributary_model::{Labels, Tenant};
 use tributary_query::span_series::{Episode, EpisodeSources};
-use tributary_time::{Millis, Timestamp};
+use tributary_time::Timestamp;
 
 use super::Rules;
 use super::document::{Kind, unpack};
@@ -70,12 +70,14 @@ impl Rules {
     /// The series of the metric with the default latency thresholds. The present thresholds apply
     /// to all times, as the present rules do in a backfill.
     fn threshold_episodes(&self, tenant: &Tenant) -> Vec<Episode> {
-        let episode = |(service, within): (String, Millis)| Episode {
-            labels: Labels::from_pairs([(&self.options.naming.service, service)]),
-            value: within.as_secs_f64(),
-            start: Timestamp::EPOCH,
-            end: None,
-        };
-        self.thresholds(tenant).into_iter().map(episode).collect()
+        self.thresholds(tenant)
+            .into_iter()
+            .map(|(service, within)| Episode {
+                labels: Labels::from_pairs([(&self.options.naming.service, service)]),
+                value: within.as_secs_f64(),
+                start: Timestamp::EPOCH,
+                end: None,
+            })
+            .collect()
     }
 }

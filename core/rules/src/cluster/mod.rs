@@ -250,10 +250,10 @@ impl Rules {
         {
             return Err(error);
         }
-        let change = |FileChange { name, text }| {
+        let changes = files.into_iter().map(|FileChange { name, text }| {
             (Kind::File.key(tenant, &name), Some(pack(&StoredFile { text, is_configured })))
-        };
-        Ok(files.into_iter().map(change).collect())
+        });
+        Ok(changes.collect())
     }
 
     fn check_level(&self, level: u32, what: &str) -> Result<(), RulesError> {
@@ -386,7 +386,7 @@ impl Rules {
     pub fn groups(&self, tenant: &Tenant) -> Vec<GroupStatus> {
         let catalogue = self.catalogue();
         let backfills = self.backfills(tenant);
-        let status = |scheduled: &Arc<ScheduledGroup>| {
+        let statuses = catalogue.groups_of(tenant).iter().map(|scheduled| {
             let mut state = self.saved_state(scheduled).unwrap_or_else(|error| {
                 let failed = RuleState { error: Some(error.to_string()), ..RuleState::default() };
                 let rules = scheduled.group.rules.iter().map(|rule| (rule.id, failed.clone()));
@@ -396,8 +396,8 @@ impl Rules {
                 !backfills.iter().any(|backfill| backfill.has_filled(scheduled, gap))
             });
             GroupStatus { scheduled: scheduled.clone(), state }
-        };
-        catalogue.groups_of(tenant).iter().map(status).collect()
+        });
+        statuses.collect()
     }
 
     /// The span names of a service that a tenant's rules and SLOs match exactly.

@@ -38,9 +38,11 @@ impl MissingData {
     /// The names of the edges whose data is missing at a timestamp. With `alert`, only the edges
     /// that feed an alert with these labels are named.
     pub(super) fn edge_names(&self, time: Timestamp, alert: Option<&Labels>) -> Vec<String> {
-        let feeds =
-            |edge: &&LateEdge| alert.is_none_or(|alert| edge.sources(alert).next().is_some());
-        let edges = self.edges.iter().filter(|edge| edge.watermark <= time).filter(feeds);
+        let edges = self
+            .edges
+            .iter()
+            .filter(|edge| edge.watermark <= time)
+            .filter(|edge| alert.is_none_or(|alert| edge.sources(alert).next().is_some()));
         edges.map(|edge| edge.name.clone()).collect::<BTreeSet<_>>().into_iter().collect()
     }
 

@@ -137,17 +137,17 @@ impl WithResults<'_> {
         mut set: SeriesSet,
         selection: &Selection,
     ) -> Result<SeriesSet, SourceError> {
-        let selected = |(labels, points): (_, &Points)| {
-            let points = points
-                .range(selection.start + Millis::ONE..)
-                .take_while(|(time, _)| **time <= selection.end);
-            let points: Points = points.map(|(time, value)| (*time, value.clone())).collect();
-            (!points.is_empty()).then_some((labels, points))
-        };
         let mut new = BTreeMap::<&Labels, Points>::new();
         for results in self.results.iter().rev() {
-            for (labels, points) in results.matching(&selection.matchers).filter_map(selected) {
-                new.entry(labels).or_default().extend(points);
+            for (labels, points) in results.matching(&selection.matchers) {
+                let selected: Points = points
+                    .range(selection.start + Millis::ONE..)
+                    .take_while(|(time, _)| **time <= selection.end)
+                    .map(|(time, value)| (*time, value.clone()))
+                    .collect();
+                if !selected.is_empty() {
+                    new.entry(labels).or_default().extend(selected);
+                }
             }
         }
         set.series.retain(|series| {

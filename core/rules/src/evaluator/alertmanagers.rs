@@ -98,15 +98,15 @@ struct Waiting {
 
 impl Alertmanagers {
     pub fn new(options: &Options, standby: Arc<Mutex<Standby>>) -> Arc<Self> {
-        let target = |config: &AlertmanagerTarget| Target {
+        let targets = options.alertmanagers.iter().map(|config| Target {
             config: config.clone(),
             queues: Mutex::default(),
             failures: Mutex::default(),
             metrics: NotificationMetrics::default(),
-        };
+        });
         Arc::new(Alertmanagers {
             external: options.external.clone(),
-            targets: options.alertmanagers.iter().map(target).collect(),
+            targets: targets.collect(),
             takeover: options.takeover.clone(),
             standby,
             standby_role: Mutex::default(),
@@ -178,11 +178,13 @@ impl Alertmanagers {
 
     /// Returns a sentence with the reason for each Alertmanager whose last request has failed.
     pub(super) fn problems(&self) -> Vec<String> {
-        let problem = |target: &Target| {
-            let reason = target.failures.lock().values().next()?.clone();
-            Some(format!("alerts cannot be sent to {}: {reason}", target.config.url))
-        };
-        self.targets.iter().filter_map(problem).collect()
+        self.targets
+            .iter()
+            .filter_map(|target| {
+                let reason = target.failures.lock().values().next()?.clone();
+                Some(format!("alerts cannot be sent to {}: {reason}", target.config.url))
+            })
+            .collect()
     }
 
     pub(super) fn has_any_for(&self, tenant: &Tenant) -> bool {

@@ -104,9 +104,10 @@ impl Server {
             let name = alert["labels"]["alertname"].as_str().unwrap();
             format!("{name}={}", alert["annotations"]["text"].as_str().unwrap())
         };
-        let requests = self.take_requests(port);
-        let texts = |request: &Request| request.alerts.iter().map(text).collect::<Vec<_>>();
-        requests.iter().map(|request| texts(request).join(" ")).collect()
+        self.take_requests(port)
+            .iter()
+            .map(|request| request.alerts.iter().map(text).collect::<Vec<_>>().join(" "))
+            .collect()
     }
 }
 

@@ -90,12 +90,12 @@ fn problem(group: &GroupMetrics, now: Timestamp) -> Option<String> {
 }
 
 fn warnings(problems: &BTreeMap<Tenant, String>) -> Vec<String> {
-    let warning = |(tenant, problem)| {
-        format!(
+    let mut warnings = Vec::new();
+    for (tenant, problem) in problems.iter().take(MAX_NAMED) {
+        warnings.push(format!(
             "alerts of the tenant {tenant} come late: {problem}. 'tributary ctl rule list --tenant {tenant}' shows how long each rule takes"
-        )
-    };
-    let mut warnings: Vec<_> = problems.iter().take(MAX_NAMED).map(warning).collect();
+        ));
+    }
     if problems.len() > MAX_NAMED {
         let more = problems.len() - MAX_NAMED;
         warnings.push(format!(

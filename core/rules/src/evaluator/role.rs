@@ -209,11 +209,11 @@ impl Role {
 
     fn writes(&self, samples: &[RequestSamples]) -> Writes {
         let batches = RequestSamples::batches(samples, self.0.cluster.store().shards());
-        let to_shard = |(shard, payloads): (u16, Vec<Vec<u8>>)| {
+        let by_shard = batches.into_iter().map(|(shard, payloads)| {
             let writes = payloads.into_iter().map(|payload| RuleWrite::Samples(payload.into()));
             (shard, writes.map(|write| self.write_one(shard, write).boxed().shared()).collect())
-        };
-        Arc::new(batches.into_iter().map(to_shard).collect())
+        });
+        Arc::new(by_shard.collect())
     }
 
     /// Deletes the samples of some series in a range of time.

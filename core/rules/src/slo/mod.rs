@@ -105,7 +105,7 @@ impl Objectives {
     pub fn parse(text: &str) -> Result<Self, InvalidObjectives> {
         let fields = read_yaml::<Option<Fields>>(text)?.unwrap_or_default();
         let usual = ServiceTargets::default().with(&fields)?;
-        let service = |(name, fields): (&String, &Fields)| {
+        let services = fields.services.iter().map(|(name, fields)| {
             let own = if !fields.services.is_empty() {
                 Err(InvalidObjectives::OnlyForAll("services"))
             } else if fields.notify_incidents.is_some() {
@@ -118,10 +118,10 @@ impl Objectives {
                 Ok(own) => Ok((name, own)),
                 Err(mistake) => Err(InvalidObjectives::InService { name, mistake: mistake.into() }),
             }
-        };
+        });
         Ok(Objectives {
             usual,
-            services: fields.services.iter().map(service).collect::<Result<_, _>>()?,
+            services: services.collect::<Result<_, _>>()?,
             thresholds: Thresholds::new(),
             notify_incidents: fields.notify_incidents.unwrap_or_default(),
         })
@@ -175,15 +175,20 @@ impl ServiceTargets {
     /// Lists the objectives that are switched on. `derived` is the latency threshold that the
     /// service's history suggests. It applies if none is configured.
     fn objectives(&self, derived: Option<Millis>) -> Vec<Objective> {
-        let objective = |(target, within): (Option<f64>, Option<Millis>)| {
-            let is_default = within.is_some() && self.within.is_none();
-            let is_derived = is_default && within > Some(USUAL_WITHIN);
-            Some(Objective { target: target?, within, is_default, is_derived, notify: self.notify })
-        };
         let within = self.within.or(derived).unwrap_or(USUAL_WITHIN);
         [(self.availability, None), (self.latency, Some(within))]
             .into_iter()
-            .filter_map(objective)
+            .filter_map(|(target, within)| {
+                let is_default = within.is_some() && self.within.is_none();
+                let is_derived = is_default && within > Some(USUAL_WITHIN);
+                Some(Objective {
+                    target: target?,
+                    within,
+                    is_default,
+                    is_derived,
+                    notify: self.notify,
+                })
+            })
             .collect()
     }
 }

@@ -160,9 +160,13 @@ fn derived_classes(objectives: &Objectives, naming: &Naming) -> Vec<Class> {
         }
     }
     lists.sort_by_key(|(objective, ..)| objective.within);
-    let class =
-        |(objective, services, _)| Class { objective, matcher: matcher(naming, "=~", services) };
-    lists.into_iter().map(class).collect()
+    lists
+        .into_iter()
+        .map(|(objective, services, _)| Class {
+            objective,
+            matcher: matcher(naming, "=~", services),
+        })
+        .collect()
 }
 
 fn matcher<'a>(

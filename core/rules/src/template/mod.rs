@@ -80,22 +80,23 @@ pub(crate) enum Expansion {
 impl Template {
     pub fn parse(text: &str) -> Result<Self, InvalidTemplate> {
         Limit::TEMPLATE_BYTES.check(text.len())?;
-        let parse = || {
-            // The parser limits the nesting of actions, but recurses without a limit for each
-            // `else if`.
-            let branches = text.matches("else").count();
-            Limit::TEMPLATE_BRANCHES.check(branches)?;
-            let template =
-                functions::add_to(gotmpl::Template::new(NAME)).max_range_iters(MAX_ITERATIONS);
-            // `gotmpl` accepts a missing `end`. The last action is then inside another one.
-            let template = template.parse(&format!("{PRELUDE}{text}{{{{\"\"}}}}"));
-            let template = template.map_err(|error| InvalidTemplate::Syntax(describe(&error)))?;
-            match template.lookup(NAME).and_then(|tree| tree.nodes.last()) {
-                Some(Node::Action(_)) => fields::rewrite(template),
-                _ => Err(InvalidTemplate::MissingEnd),
-            }
+        if !text.contains("{{") {
+            return Ok(Template { text: text.into(), parsed: None });
+        }
+        // The parser limits the nesting of actions, but recurses without a limit for each
+        // `else if`.
+        let branches = text.matches("else").count();
+        Limit::TEMPLATE_BRANCHES.check(branches)?;
+        let template =
+            functions::add_to(gotmpl::Template::new(NAME)).max_range_iters(MAX_ITERATIONS);
+        // `gotmpl` accepts a missing `end`. The last action is then inside another one.
+        let template = template.parse(&format!("{PRELUDE}{text}{{{{\"\"}}}}"));
+        let template = template.map_err(|error| InvalidTemplate::Syntax(describe(&error)))?;
+        let parsed = match template.lookup(NAME).and_then(|tree| tree.nodes.last()) {
+            Some(Node::Action(_)) => fields::rewrite(template)?,
+            _ => return Err(InvalidTemplate::MissingEnd),
         };
-        Ok(Template { text: text.into(), parsed: text.contains("{{").then(parse).transpose()? })
+        Ok(Template { text: text.into(), parsed: Some(parsed) })
     }
 
     pub fn text(&self) -> &str {

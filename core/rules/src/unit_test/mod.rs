@@ -285,11 +285,15 @@ impl QueryCase {
             return Ok(());
         }
         let lines = |samples: BTreeMap<Labels, SampleValue>| {
-            let line = |(labels, value): (&Labels, &SampleValue)| match value.histogram() {
-                Some(histogram) => format!("{labels} {histogram} with schema {}", histogram.schema),
-                None => format!("{labels} {}", value.float()),
-            };
-            samples.iter().map(line).collect()
+            samples
+                .iter()
+                .map(|(labels, value)| match value.histogram() {
+                    Some(histogram) => {
+                        format!("{labels} {histogram} with schema {}", histogram.schema)
+                    }
+                    None => format!("{labels} {}", value.float()),
+                })
+                .collect()
         };
         Err(TestFailure::Differs { expected: lines(expected), found: lines(found) })
     }

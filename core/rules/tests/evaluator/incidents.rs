@@ -11,11 +11,13 @@ use crate::world::{Spans, World, seconds};
 
 /// The requests of `pay` in each window. Those that end within `failing_s` fail.
 fn spans(ends_s: RangeInclusive<i64>, failing_s: &RangeInclusive<i64>) -> Vec<Spans> {
-    let window = |end_s| {
-        let failed = if failing_s.contains(&end_s) { 20 } else { 0 };
-        Spans { service: "pay", end_s, fast: 20 - failed, slow: 0, failed }
-    };
-    ends_s.step_by(10).map(window).collect()
+    ends_s
+        .step_by(10)
+        .map(|end_s| {
+            let failed = if failing_s.contains(&end_s) { 20 } else { 0 };
+            Spans { service: "pay", end_s, fast: 20 - failed, slow: 0, failed }
+        })
+        .collect()
 }
 
 /// Sends each window when it has ended.

@@ -427,8 +427,14 @@ async fn a_service_that_is_silent_for_too_long_has_an_alert() {
         .apply_objectives(&Tenant::default(), Author::Operator, objectives.into())
         .await
         .unwrap();
-    let at = |(service, end_s)| Spans { service, end_s, fast: 30, slow: 0, failed: 0 };
-    world.deliver(1, [("pay", -600), ("job", -600), ("cart", 0)].map(at), 10).await;
+    let spans = [("pay", -600), ("job", -600), ("cart", 0)].map(|(service, end_s)| Spans {
+        service,
+        end_s,
+        fast: 30,
+        slow: 0,
+        failed: 0,
+    });
+    world.deliver(1, spans, 10).await;
     world.until(10).await;
     let notified = world.notified();
     assert!(

@@ -100,10 +100,10 @@ async fn world_with(server: &Arc<Server>, resend: Duration) -> World {
 /// Delivers the windows of a range of time at its end.
 async fn deliver(world: &mut World, from_s: i64, to_s: i64) {
     world.until(to_s + 2).await;
-    let window_spans = |end_s| {
+    let spans = (from_s..=to_s).step_by(10).flat_map(|end_s| {
         ["cart", "shop"].map(|service| Spans { service, end_s, fast: 3, slow: 1, failed: 1 })
-    };
-    world.deliver(1, (from_s..=to_s).step_by(10).flat_map(window_spans), to_s).await;
+    });
+    world.deliver(1, spans, to_s).await;
 }
 
 async fn assert_all_is_sent(world: &World, server: &Server, until_s: i64) {

@@ -319,11 +319,15 @@ impl World {
 
     /// A line for each time that an alert was first sent as firing, or as resolved.
     pub(crate) fn pages(&self) -> String {
-        let line = |(at_s, (labels, is_firing)): &(i64, (Labels, bool))| {
-            let values = labels.iter().map(|(_, value)| value).collect::<Vec<_>>().join(" ");
-            format!("{at_s} {} {values}\n", if *is_firing { "firing" } else { "resolved" })
-        };
-        self.sent.changes.lock().iter().map(line).collect()
+        self.sent
+            .changes
+            .lock()
+            .iter()
+            .map(|(at_s, (labels, is_firing))| {
+                let values = labels.iter().map(|(_, value)| value).collect::<Vec<_>>().join(" ");
+                format!("{at_s} {} {values}\n", if *is_firing { "firing" } else { "resolved" })
+            })
+            .collect()
     }
 
     /// The values of all series that match up to a time, without stale markers.

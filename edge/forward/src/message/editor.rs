@@ -191,10 +191,12 @@ impl<'a> Editor<'a> {
                 Some((number, Kind::Message(inner))) => match path.split_first() {
                     Some((numbers, below)) if numbers.contains(&number) => {
                         let start = out.len();
-                        let write = |out: &mut Vec<u8>| {
-                            self.put(out, field.value, inner, below).map(|()| true)
-                        };
-                        if !self.or_drop(field.value, below, || put_nested(out, number, write))? {
+                        let is_kept = self.or_drop(field.value, below, || {
+                            put_nested(out, number, |out| {
+                                self.put(out, field.value, inner, below).map(|()| true)
+                            })
+                        })?;
+                        if !is_kept {
                             out.truncate(start);
                         }
                     }

@@ -85,10 +85,12 @@ impl Filter {
     }
 
     pub(crate) fn for_resource(&self, resource: &[u8]) -> ResourceFilter<'_> {
-        let matches = |(key, pattern): (&String, &Pattern)| {
-            pattern.matches_attribute(resource, 1, key) == Some(true)
-        };
-        ResourceFilter { filter: self, in_resource: self.attributes.iter().map(matches).collect() }
+        let in_resource = self
+            .attributes
+            .iter()
+            .map(|(key, pattern)| pattern.matches_attribute(resource, 1, key) == Some(true))
+            .collect();
+        ResourceFilter { filter: self, in_resource }
     }
 }
 

@@ -19,8 +19,11 @@ fn text(key: &str, value: &str) -> Value {
 }
 
 fn traces(blocks: &[(&[Value], Vec<Value>)]) -> Value {
-    let block = |(attributes, spans): &(&[Value], _)| json!({"resource": {"attributes": attributes}, "scopeSpans": [{"scope": {"name": "lib"}, "spans": spans}]});
-    json!({"resourceSpans": blocks.iter().map(block).collect::<Vec<_>>()})
+    let blocks = blocks.iter().map(|(attributes, spans)| {
+        let scopes = json!([{"scope": {"name": "lib"}, "spans": spans}]);
+        json!({"resource": {"attributes": attributes}, "scopeSpans": scopes})
+    });
+    json!({"resourceSpans": blocks.collect::<Vec<_>>()})
 }
 
 fn logs(records: Vec<Value>) -> Value {

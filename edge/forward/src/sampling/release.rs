@@ -149,18 +149,21 @@ fn kept_entries(
     });
     let parts =
         kept.and_then(|kept| split(kept, MAX_BODY_BYTES)).map_err(|error| error.to_string())?;
-    let entry = |body: Bytes| {
-        Ok(Entry {
-            audience: Audience::Sampled,
-            items: count_items(Signal::Traces, &body)? as u32,
-            arrival: sampler.environment.options.clock.now(),
-            plain_bytes: body.len() as u32,
-            is_gzip: false,
-            body,
-            ..request.clone()
+    parts
+        .into_iter()
+        .filter(|body| !body.is_empty())
+        .map(|body| {
+            Ok(Entry {
+                audience: Audience::Sampled,
+                items: count_items(Signal::Traces, &body)? as u32,
+                arrival: sampler.environment.options.clock.now(),
+                plain_bytes: body.len() as u32,
+                is_gzip: false,
+                body,
+                ..request.clone()
+            })
         })
-    };
-    parts.into_iter().filter(|body| !body.is_empty()).map(entry).collect()
+        .collect()
 }
 
 /// Appends entries to the forwarding queue, and retries until it has taken all.
@@ -182,14 +185,14 @@ fn expire(sampler: &TenantSampler, now: Timestamp, by_age: bool) {
     let TenantSampler { tenant, environment, metrics, .. } = sampler;
     let waited_until = now - sampler.policies().config.wait.to_millis();
     let has_warned = sampler.has_evicted_lately();
-    let remove = |waiting: &mut Waiting| {
+    let remove_oldest_if_due = |waiting: &mut Waiting| {
         waiting.remove_oldest_if(|waiting, oldest| {
             (by_age && oldest.time < waited_until - MARGIN)
                 || environment.is_above(EVICT_ABOVE, waiting)
         })
     };
     let mut state = sampler.state();
-    while let Some(record) = environment.usage.track(&mut state.waiting, remove) {
+    while let Some(record) = environment.usage.track(&mut state.waiting, remove_oldest_if_due) {
         metrics.unpublished_decisions.add(state.waiting.never_published(&record) as u64);
         if record.summary.time > waited_until {
             metrics.evicted_spans.add(record.spans.into());

@@ -135,52 +135,52 @@ impl SamplerHandle {
     }
 
     fn get_or_start(&self, tenant: &Tenant) -> Arc<TenantSampler> {
-        let start = || {
-            let (sampler, appends) = TenantSampler::new(tenant.clone(), self.environment.clone());
-            let writing = sampler.clone();
-            let releasing = sampler.clone();
-            let exchanging = sampler.clone();
-            for task in [
-                (
-                    "the writer of waiting spans",
-                    async move { writing.write(appends).await }.boxed(),
-                ),
-                (
-                    "the release of sampled spans",
-                    async move { release::run(&releasing).await }.boxed(),
-                ),
-                (
-                    "the exchange of sampling decisions",
-                    async move { exchange::run(&exchanging).await }.boxed(),
-                ),
-            ] {
-                let _ = self.new_tasks.send(task);
-            }
-            sampler
-        };
-        self.tenants.lock().entry(tenant.clone()).or_insert_with(start).clone()
+        self.tenants
+            .lock()
+            .entry(tenant.clone())
+            .or_insert_with(|| self.start_tenant(tenant))
+            .clone()
+    }
+
+    fn start_tenant(&self, tenant: &Tenant) -> Arc<TenantSampler> {
+        let (sampler, appends) = TenantSampler::new(tenant.clone(), self.environment.clone());
+        let writing = sampler.clone();
+        let releasing = sampler.clone();
+        let exchanging = sampler.clone();
+        for task in [
+            ("the writer of waiting spans", async move { writing.write(appends).await }.boxed()),
+            ("the release of sampled spans", async move { release::run(&releasing).await }.boxed()),
+            (
+                "the exchange of sampling decisions",
+                async move { exchange::run(&exchanging).await }.boxed(),
+            ),
+        ] {
+            let _ = self.new_tasks.send(task);
+        }
+        sampler
     }
 
     async fn finish(&self, shutdown: Shutdown) {
         shutdown.requested().await;
-        let finish = |sampler: Arc<TenantSampler>| async move {
-            if sampler.state().waiting.is_active() {
-                let until = Some(Instant::now() + LINGER);
-                let lags = |state: &State| state.last_in_step < until && state.waiting.is_active();
-                while lags(&sampler.state()) {
-                    sleep(POLL_INTERVAL).await;
-                }
-                let end = sampler.state().waiting.needed().end;
-                sampler.hurry.notify_one();
-                while sampler.state().waiting.released < end {
-                    sleep(POLL_INTERVAL).await;
-                }
-            }
-        };
-        join_all(self.all().into_iter().map(finish)).await;
+        join_all(self.all().into_iter().map(finish_tenant)).await;
     }
 
     fn all(&self) -> Vec<Arc<TenantSampler>> {
         self.tenants.lock().values().cloned().collect()
+    }
+}
+
+async fn finish_tenant(sampler: Arc<TenantSampler>) {
+    if sampler.state().waiting.is_active() {
+        let until = Some(Instant::now() + LINGER);
+        let lags = |state: &State| state.last_in_step < until && state.waiting.is_active();
+        while lags(&sampler.state()) {
+            sleep(POLL_INTERVAL).await;
+        }
+        let end = sampler.state().waiting.needed().end;
+        sampler.hurry.notify_one();
+        while sampler.state().waiting.released < end {
+            sleep(POLL_INTERVAL).await;
+        }
     }
 }

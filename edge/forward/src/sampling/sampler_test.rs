@@ -140,8 +140,9 @@ impl World {
 
     /// The next answer of this relay keeps these traces, and the later ones keep none.
     async fn answer_once(&self, relay: u64, traces: Range<u64>, age_seconds: Option<u32>) {
-        let decision = |number| Decision { trace: trace(number), threshold: Threshold::ALWAYS };
-        let kept: Vec<_> = traces.map(decision).collect();
+        let kept: Vec<_> = traces
+            .map(|number| Decision { trace: trace(number), threshold: Threshold::ALWAYS })
+            .collect();
         let empty = SharedDecisions { relay, ..Default::default() };
         self.set_answer(Some(SharedDecisions {
             decisions: vec![Decision::encode_all(&kept).into()],

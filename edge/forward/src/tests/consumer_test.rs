@@ -129,11 +129,12 @@ fn traces(spans: &[Value]) -> String {
 
 /// A request with this many deltas of 100.
 fn deltas(name: &str, points: u64) -> String {
-    let point = |n| {
-        let attributes = json!([{"key": "n", "value": {"intValue": n}}]);
-        json!({"timeUnixNano": NOW_NS, "asInt": 100, "attributes": attributes})
-    };
-    let points: Vec<_> = (0..points).map(point).collect();
+    let points: Vec<_> = (0..points)
+        .map(|n| {
+            let attributes = json!([{"key": "n", "value": {"intValue": n}}]);
+            json!({"timeUnixNano": NOW_NS, "asInt": 100, "attributes": attributes})
+        })
+        .collect();
     let sum = json!({"aggregationTemporality": 1, "isMonotonic": true, "dataPoints": points});
     let metrics = json!([{"name": name, "sum": sum}]);
     json!({"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]}).to_string()

@@ -70,18 +70,18 @@ impl ServiceCounts {
         let ParsedGroup { service_name, service_key, labels } = self.parse(tenant, encoded);
         let get = |key| self.0.get(&key).map_or(0, |count| *count as usize);
         let admitted_as = |admission: Admission| get(self.key((service_key, admission)));
-        let count = |(label, value)| {
+        let labels = labels.into_iter().map(|(label, value)| {
             let label_key = self.key((service_key, label));
             let key = self.key((label_key, value));
             LabelCount { label, values: get(label_key), key, is_new_value: get(key) == 0 }
-        };
+        });
         let frequent = admitted_as(Admission::Frequent);
         ServiceCount {
             name: service_name,
             groups: admitted_as(Admission::Ordinary),
             exceptions: frequent + admitted_as(Admission::Exception),
             frequent,
-            labels: labels.into_iter().map(count).collect(),
+            labels: labels.collect(),
         }
     }
 

@@ -34,7 +34,7 @@ impl Resource {
         let mut info_problem = None;
         let mut all_bytes = 0;
         let mut label_bytes = 0;
-        let mut add = |encoded: &[u8]| -> Result<(), Problem> {
+        let mut add_attribute = |encoded: &[u8]| -> Result<(), Problem> {
             all_bytes += FIELD_BYTES + encoded.len();
             if is_label(key_of(encoded)?) {
                 label_bytes += FIELD_BYTES + encoded.len();
@@ -47,7 +47,7 @@ impl Resource {
             }
             Ok(())
         };
-        each_message(block, 1, |resource| each_message(resource, 1, &mut add))
+        each_message(block, 1, |resource| each_message(resource, 1, &mut add_attribute))
             .map_err(Problem::in_resource)?;
 
         let identity = identity_of(&attributes);

@@ -146,9 +146,12 @@ impl Grouping {
         let model_markers =
             if config.model_calls { ModelReader::markers(&mut keys) } else { KeySet::default() };
         let span_keys = AttributeKeys::new(keys.names.iter().map(String::as_str));
-        let weight = |(service, rate): (&String, &f64)| {
-            Some((service.clone(), Weight::from_rate(*rate).ok()?))
-        };
+        let service_weights = config
+            .sampling
+            .services
+            .iter()
+            .filter_map(|(service, rate)| Some((service.clone(), Weight::from_rate(*rate).ok()?)))
+            .collect();
         Grouping {
             service: keys.index(SERVICE_NAME),
             instance: if config.instances {
@@ -178,7 +181,7 @@ impl Grouping {
             sums,
             rate,
             max_weight: config.sampling.max_weight(),
-            service_weights: config.sampling.services.iter().filter_map(weight).collect(),
+            service_weights,
             external: config.external.clone(),
             has_job: config.has_job,
         }

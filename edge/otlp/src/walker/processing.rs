@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use regex::Regex;
-use tributary_model::{Group, Replacement, SpanFilter, SpanKind, SpanProcessing, StatusCode};
+use tributary_model::{Group, SpanFilter, SpanKind, SpanProcessing, StatusCode};
 
 use super::slow_path::MAX_ATTRIBUTE_BYTES;
 
@@ -47,14 +47,17 @@ impl CompiledProcessing {
     /// Compiles the rules, whose expressions must have been checked with
     /// [`SpanProcessing::compile`].
     pub(crate) fn new(rules: &SpanProcessing) -> Self {
-        let replacement = |rule: &Replacement| {
-            let pattern = SpanProcessing::compile_unanchored(&rule.pattern);
-            (pattern.expect("the patterns were checked"), rule.with.clone())
-        };
         let is_excluded = |field| rules.exclude_dimensions.iter().any(|name| name == field);
         CompiledProcessing {
             name_by_conventions: rules.name_by_conventions,
-            replace: rules.replace.iter().map(replacement).collect(),
+            replace: rules
+                .replace
+                .iter()
+                .map(|rule| {
+                    let pattern = SpanProcessing::compile_unanchored(&rule.pattern);
+                    (pattern.expect("the patterns were checked"), rule.with.clone())
+                })
+                .collect(),
             defaults: rules.dimension_defaults.clone(),
             excluded: SpanProcessing::EXCLUDABLE.map(is_excluded),
             rename: rules

@@ -135,8 +135,9 @@ impl Cells {
         sum: u128,
         buckets: impl Iterator<Item = (u16, u64)>,
     ) {
-        let empty = || Row { slot, count: 0, spans: 0, sum: 0, buckets: Buckets::default() };
-        let at = self.find(slot).unwrap_or_else(|| self.push(empty()));
+        let at = self.find(slot).unwrap_or_else(|| {
+            self.push(Row { slot, count: 0, spans: 0, sum: 0, buckets: Buckets::default() })
+        });
         let row = &mut self.rows[at];
         row.count = row.count.wrapping_add(count);
         row.spans = row.spans.wrapping_add(spans);

@@ -246,14 +246,16 @@ fn sort_by_group(unsorted: &[EncodedWindow], groups: &mut [FlushedGroup]) -> Vec
 /// Copies the encoded groups out of the table, so that it is locked for a short time only.
 fn definitions(groups: &[FlushedGroup], table: &GroupTable) -> Vec<Vec<u8>> {
     let definitions = table.read();
-    let copy = |group: &FlushedGroup| {
-        let encoded = definitions.get(group.slot).encoded;
-        if !group.is_aggregate {
-            return encoded.to_vec();
-        }
-        let mut w = Writer::onto(Vec::with_capacity(encoded.len()));
-        Group::encode_aggregate(encoded, &mut w).expect("the table has derived its id");
-        w.into_bytes()
-    };
-    groups.iter().map(copy).collect()
+    groups
+        .iter()
+        .map(|group| {
+            let encoded = definitions.get(group.slot).encoded;
+            if !group.is_aggregate {
+                return encoded.to_vec();
+            }
+            let mut w = Writer::onto(Vec::with_capacity(encoded.len()));
+            Group::encode_aggregate(encoded, &mut w).expect("the table has derived its id");
+            w.into_bytes()
+        })
+        .collect()
 }

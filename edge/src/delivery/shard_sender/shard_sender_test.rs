@@ -52,8 +52,10 @@ impl Shards for ScriptedShard {
     ) -> Vec<Answer> {
         let Some(range_lengths) = &mut *self.range_lengths.lock() else { return Vec::new() };
         range_lengths.push(batches.len());
-        let propose = |batch: &ProducerMessage| self.propose(shard, batch.clone()).now_or_never();
-        batches.iter().filter_map(propose).collect()
+        batches
+            .iter()
+            .filter_map(|batch| self.propose(shard, batch.clone()).now_or_never())
+            .collect()
     }
 
     fn progress(&self, _: ShardId) -> ShardProgress {

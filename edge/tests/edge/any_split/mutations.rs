@@ -25,9 +25,11 @@ fn span(ago_ns: u64, duration_ns: u64) -> SentSpan {
 /// Returns a split that sends each span in a request of its own to one edge, in this order, with a
 /// delay before each.
 fn one_by_one(order: &[usize], pause_ms: u64) -> Split {
-    let step =
-        |at: &usize| [Step::Pause { ms: pause_ms }, Step::Spans { edge: 0, spans: vec![*at] }];
-    Split { edges: 1, steps: order.iter().flat_map(step).collect() }
+    let steps = order
+        .iter()
+        .flat_map(|at| [Step::Pause { ms: pause_ms }, Step::Spans { edge: 0, spans: vec![*at] }])
+        .collect();
+    Split { edges: 1, steps }
 }
 
 /// Puts a span where it arrives instead of where it ended.

@@ -120,8 +120,8 @@ async fn filled_by_the_outbox(rng: &mut StdRng) -> (World, MemoryDisk, u64) {
 
 /// Sends spans whose names hardly compress.
 async fn send_noise(world: &World, rng: &mut StdRng) -> Result<TraceResponse, IngestError> {
-    let mut name = || (0..800).map(|_| rng.gen_range('0'..='z')).collect::<String>();
-    let names: Vec<_> = (0..SPANS_PER_REQUEST).map(|_| name()).collect();
+    let mut random_name = || (0..800).map(|_| rng.gen_range('0'..='z')).collect::<String>();
+    let names: Vec<_> = (0..SPANS_PER_REQUEST).map(|_| random_name()).collect();
     world.edge.ingest(request(world.clock.now_ns(), names, &[])).await
 }
 

@@ -269,30 +269,32 @@ fn batch(data: &Data, pods: usize) -> Vec<u8> {
 }
 
 fn explicit_histogram() -> Data {
-    let point = |route| HistogramDataPoint {
-        attributes: http_attributes(route),
-        time_unix_nano: BASE_NS,
-        count: 16,
-        sum: Some(1.5),
-        bucket_counts: vec![1; 16],
-        explicit_bounds: (0..15).map(f64::from).collect(),
-        ..Default::default()
-    };
-    let data_points = (0..ROUTES).map(point).collect();
+    let data_points = (0..ROUTES)
+        .map(|route| HistogramDataPoint {
+            attributes: http_attributes(route),
+            time_unix_nano: BASE_NS,
+            count: 16,
+            sum: Some(1.5),
+            bucket_counts: vec![1; 16],
+            explicit_bounds: (0..15).map(f64::from).collect(),
+            ..Default::default()
+        })
+        .collect();
     Data::Histogram(Histogram { data_points, aggregation_temporality: CUMULATIVE })
 }
 
 fn exponential_histogram(aggregation_temporality: i32) -> Data {
-    let point = |route| ExponentialHistogramDataPoint {
-        attributes: http_attributes(route),
-        time_unix_nano: BASE_NS,
-        count: 480,
-        sum: Some(1.5),
-        scale: 3,
-        positive: Some(Buckets { offset: -100, bucket_counts: vec![3; 160] }),
-        ..Default::default()
-    };
-    let data_points = (0..ROUTES).map(point).collect();
+    let data_points = (0..ROUTES)
+        .map(|route| ExponentialHistogramDataPoint {
+            attributes: http_attributes(route),
+            time_unix_nano: BASE_NS,
+            count: 480,
+            sum: Some(1.5),
+            scale: 3,
+            positive: Some(Buckets { offset: -100, bucket_counts: vec![3; 160] }),
+            ..Default::default()
+        })
+        .collect();
     Data::ExponentialHistogram(ExponentialHistogram { data_points, aggregation_temporality })
 }
 

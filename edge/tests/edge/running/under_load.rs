@@ -170,8 +170,8 @@ async fn windows_are_flushed_on_time_while_a_request_always_waits() {
 
 #[tokio::test(start_paused = true)]
 async fn requests_do_not_wait_while_a_flush_is_stored() {
-    let sync = |path: &str| if path.contains("outbox") { 60 * SYNC } else { SYNC };
-    let files = Arc::new(SlowDisk(MemoryDisk::new(), sync));
+    let sync_time = |path: &str| if path.contains("outbox") { 60 * SYNC } else { SYNC };
+    let files = Arc::new(SlowDisk(MemoryDisk::new(), sync_time));
     let world = World::start_on(files, Options::default(), Duration::ZERO).await;
     let mut sent = 0;
     while world.metrics().flushes.get() < 4 {

@@ -155,8 +155,9 @@ impl ColumnFamilies for RealColumnFamilies {
         let closed = run_blocking(move || {
             Ok(set_max_open_files(&db, FEWEST_OPEN_FILES).and(set_max_open_files(&db, open_files)))
         });
-        let error = |reason| DiskError::new(ErrorKind::Io, &self.info.dir, "close files", reason);
-        closed.await?.map_err(error)
+        closed
+            .await?
+            .map_err(|reason| DiskError::new(ErrorKind::Io, &self.info.dir, "close files", reason))
     }
 
     fn snapshot(&self) -> Arc<dyn Snapshot> {

@@ -14,8 +14,10 @@ impl RealDisk {
         run_blocking(move || {
             let mut bytes = BTreeMap::new();
             for db in engine.databases() {
-                let failed = |error| DiskError::new(ErrorKind::Io, "tables", "list", error);
-                for file in db.live_files().map_err(failed)? {
+                let files = db
+                    .live_files()
+                    .map_err(|error| DiskError::new(ErrorKind::Io, "tables", "list", error))?;
+                for file in files {
                     *bytes.entry(file.column_family_name).or_default() += file.size as u64;
                 }
             }

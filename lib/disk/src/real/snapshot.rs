@@ -79,8 +79,11 @@ impl RealSnapshot {
         }
         let rest = ranges.split_off(found.len());
         let version = Arc::clone(&self.version);
-        let read = move || version.scan(family, &rest, &wanted, Reach::Disk);
-        found.extend(run_read(&self.version.info.reads, read).await?.0);
+        let (from_disk, _) = run_read(&self.version.info.reads, move || {
+            version.scan(family, &rest, &wanted, Reach::Disk)
+        })
+        .await?;
+        found.extend(from_disk);
         Ok(found)
     }
 }

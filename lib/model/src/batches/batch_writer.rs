@@ -292,14 +292,15 @@ impl RequestSamples {
         let rows: Vec<_> = requests.iter().flat_map(Self::rows).collect();
         let mut rows: Vec<_> = rows.iter().collect();
         rows.sort_by_key(|row| (row.id.shard(shards), row.tenant, row.id));
-        let write = |rows: &[&SampleRow<'_>]| {
+        let mut batches = BTreeMap::new();
+        for shard_rows in rows.chunk_by(|a, b| a.id.shard(shards) == b.id.shard(shards)) {
             let mut writer = BatchWriter::new(usize::MAX);
-            for tenant_rows in rows.chunk_by(|a, b| a.tenant == b.tenant) {
+            for tenant_rows in shard_rows.chunk_by(|a, b| a.tenant == b.tenant) {
                 writer.begin_tenant(tenant_rows[0].tenant);
                 writer.add_series(tenant_rows);
             }
-            (rows[0].id.shard(shards), writer.finish())
-        };
-        rows.chunk_by(|a, b| a.id.shard(shards) == b.id.shard(shards)).map(write).collect()
+            batches.insert(shard_rows[0].id.shard(shards), writer.finish());
+        }
+        batches
     }
 }

@@ -96,9 +96,12 @@ fn a_reference_needs_the_labels_for_its_tenant_and_its_day() {
 
 #[test]
 fn a_scrape_takes_at_most_twenty_bytes_for_each_sample() {
-    let sample =
-        |number: i32| vec![(at(1_700_000_000_000 + i64::from(number)), f64::from(number).into())];
-    let requests = [request("a", &(0..1000).map(sample).collect::<Vec<_>>())];
+    let series: Vec<Vec<Point>> = (0..1000)
+        .map(|number: i32| {
+            vec![(at(1_700_000_000_000 + i64::from(number)), f64::from(number).into())]
+        })
+        .collect();
+    let requests = [request("a", &series)];
     let [with_labels, with_ids] =
         [false, true].map(|is_known| batches(&requests, |_| is_known).concat());
     assert!(with_ids.len() <= 20_000 && with_labels.len() > 70_000, "{}", with_ids.len());
@@ -119,7 +122,7 @@ fn the_samples_of_one_reference_are_cut_into_batches() {
 
 #[test]
 fn a_short_batch_cannot_stand_for_too_many_samples() {
-    let read = |count: usize| {
+    let read_with_count = |count: usize| {
         let mut w = Writer::new();
         w.u8(16);
         w.varint_u64(count as u64);
@@ -132,7 +135,8 @@ fn a_short_batch_cannot_stand_for_too_many_samples() {
             &mut decoded_bytes,
         )
     };
-    assert_eq!([0, 5, 6, usize::MAX].map(|count| read(count).is_ok()), [false, true, false, false]);
+    let accepted = [0, 5, 6, usize::MAX].map(|count| read_with_count(count).is_ok());
+    assert_eq!(accepted, [false, true, false, false]);
 }
 
 #[test]

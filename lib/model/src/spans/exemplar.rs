@@ -231,10 +231,10 @@ mod tests {
 
     #[test]
     fn time_on_a_minute_boundary_belongs_to_the_next_minute() {
-        let minute_ms = |end_ms| {
+        let minutes_ms = [0, 59_999, 60_000, -1].map(|end_ms| {
             let ids = SpanIds { trace: [1; 16], span: [1; 8] };
             Exemplar { duration_ns: 1, end: Timestamp::from_ms(end_ms), ids }.minute().as_ms()
-        };
-        assert_eq!([0, 59_999, 60_000, -1].map(minute_ms), [60_000, 60_000, 120_000, 0]);
+        });
+        assert_eq!(minutes_ms, [60_000, 60_000, 120_000, 0]);
     }
 }

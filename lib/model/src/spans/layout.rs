@@ -235,11 +235,9 @@ mod tests {
             assert_eq!([layout.bucket(*bound), layout.bucket(bound + 1)], [bucket, bucket + 1]);
         }
         let classic = layout.classic_buckets(layout.bounds_ns());
-        let classic_bucket = |ns| classic[usize::from(layout.bucket(ns))];
-        assert_eq!(
-            [0, 2_000_000, 2_000_001, 15_000_000_000, u64::MAX].map(classic_bucket),
-            [0, 0, 1, 15, 16]
-        );
+        let buckets = [0, 2_000_000, 2_000_001, 15_000_000_000, u64::MAX]
+            .map(|ns| classic[usize::from(layout.bucket(ns))]);
+        assert_eq!(buckets, [0, 0, 1, 15, 16]);
     }
 
     #[test]

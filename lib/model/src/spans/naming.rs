@@ -113,8 +113,10 @@ impl Naming {
             (field, if value.is_empty() { "" } else { index.as_str() })
         });
         let labels = self.arrange(fields);
-        let parsed = |index: &str| index.parse().expect("it was made above");
-        labels.iter().map(|(label, index)| (label.to_owned(), parsed(index))).collect()
+        labels
+            .iter()
+            .map(|(label, index)| (label.to_owned(), index.parse().expect("it was made above")))
+            .collect()
     }
 
     fn arrange<'a>(&self, fields: impl Iterator<Item = (Field<'a>, &'a str)>) -> Labels {

@@ -131,7 +131,7 @@ impl Prices<'_> {
 }
 
 fn without_date(name: &str) -> &str {
-    let strip = |pattern: &str| {
+    let strip_pattern = |pattern: &str| {
         let (rest, end) = name.split_at_checked(name.len().checked_sub(pattern.len())?)?;
         let fits = |(wanted, found): (u8, u8)| match wanted {
             b'n' => found.is_ascii_digit(),
@@ -139,7 +139,7 @@ fn without_date(name: &str) -> &str {
         };
         pattern.bytes().zip(end.bytes()).all(fits).then_some(rest)
     };
-    ["-20nn-nn-nn", "-20nnnnnn", "@20nnnnnn"].into_iter().find_map(strip).unwrap_or(name)
+    ["-20nn-nn-nn", "-20nnnnnn", "@20nnnnnn"].into_iter().find_map(strip_pattern).unwrap_or(name)
 }
 
 impl FromStr for Date {

@@ -150,10 +150,8 @@ mod tests {
 
     #[test]
     fn a_valid_explicit_randomness_wins_over_the_trace_id() {
-        let randomness_for = |state: &str| TraceState(state.as_bytes()).randomness([0xff; 16]);
-        assert_eq!(
-            ["", "ot=rv:1", "ot=th:0;rv:00000000000007"].map(randomness_for),
-            [RANGE - 1, RANGE - 1, 7]
-        );
+        let randomness = ["", "ot=rv:1", "ot=th:0;rv:00000000000007"]
+            .map(|state| TraceState(state.as_bytes()).randomness([0xff; 16]));
+        assert_eq!(randomness, [RANGE - 1, RANGE - 1, 7]);
     }
 }

@@ -119,7 +119,7 @@ async fn metrics_of_budgets_with_one_name_add_up() {
 fn threads_that_take_and_withdraw_never_exceed_the_capacity_and_leak_nothing() {
     let bytes = Budget::<usize>::new(8);
     let held = crate::Gauge::default();
-    let work = |tenant: usize| {
+    let take_and_withdraw = |tenant: usize| {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         for round in 0..2000 {
             let request = bytes.acquire_for(&tenant, Share::Fair, 1 + round % 5);
@@ -136,7 +136,7 @@ fn threads_that_take_and_withdraw_never_exceed_the_capacity_and_leak_nothing() {
     };
     std::thread::scope(|scope| {
         for tenant in [0, 0, 1, 1] {
-            scope.spawn(move || work(tenant));
+            scope.spawn(move || take_and_withdraw(tenant));
         }
     });
     assert_eq!((bytes.free(), bytes.0.metrics.waiting.get()), (8, 0));

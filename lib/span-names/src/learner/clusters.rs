@@ -104,9 +104,8 @@ impl<'a> Table<'a> {
 
     fn varying_columns(&self, example: &[Token<'_>]) -> Vec<Column> {
         let first = &self.rows[0].texts;
-        let varies = |at: &usize| self.rows.iter().any(|row| row.texts[*at] != first[*at]);
         (0..example.len())
-            .filter(varies)
+            .filter(|&at| self.rows.iter().any(|row| row.texts[at] != first[at]))
             .map(|at| {
                 let spans = self.rows.iter().map(|row| (row.texts[at], row.spans));
                 Column::new(at, example[at].kind, spans.collect())

@@ -182,13 +182,15 @@ fn compress<T: Number>(values: &[u64], narrow: impl Fn(u64) -> T) -> Vec<u8> {
         .with_compression_level(PCO_LEVEL)
         .with_enable_8_bit(true)
         .with_paging_spec(PagingSpec::EqualPagesUpTo(PCO_MAX_LEN));
-    let write = || -> PcoResult<Vec<u8>> {
-        let file = FileCompressor::default();
-        let mut chunk = file.chunk_compressor(&values, &config)?;
-        let out = file.write_header(Vec::with_capacity(chunk.meta_size_hint() + values.len()))?;
-        chunk.write_page(0, chunk.write_meta(out)?)
-    };
-    write().expect("pco supports this level and length, and writing to memory cannot fail")
+    compress_page(&values, &config)
+        .expect("pco supports this level and length, and writing to memory cannot fail")
+}
+
+fn compress_page<T: Number>(values: &[T], config: &ChunkConfig) -> PcoResult<Vec<u8>> {
+    let file = FileCompressor::default();
+    let mut chunk = file.chunk_compressor(values, config)?;
+    let out = file.write_header(Vec::with_capacity(chunk.meta_size_hint() + values.len()))?;
+    chunk.write_page(0, chunk.write_meta(out)?)
 }
 
 /// An integer type that pco decodes. Each thread reuses one buffer for each type.
@@ -220,26 +222,36 @@ fn decompress<T: PcoInteger>(
     thread_local! {
         static SCRATCH: RefCell<DecompressorScratch> = RefCell::default();
     }
-    let read = |values: &mut [T], scratch: &mut DecompressorScratch| -> PcoResult<bool> {
-        let (file, rest) = FileDecompressor::new(bytes)?;
-        let (chunk, rest) = file.chunk_decompressor::<T, _>(rest)?;
-        let mut page = chunk.page_decompressor_with_scratch(rest, len, scratch)?;
-        let progress = page.read(values)?;
-        let is_whole = || progress.finished && page.into_src().is_empty();
-        Ok(progress.n_processed == values.len() && (values.len() < len || is_whole()))
-    };
     T::with_buffer(|buffer| {
         // Only the last batch that pco decodes may be shorter.
-        let len = wanted.end.next_multiple_of(FULL_BATCH_N).min(len);
-        buffer.resize(len, T::default());
+        let decoded_len = wanted.end.next_multiple_of(FULL_BATCH_N).min(len);
+        buffer.resize(decoded_len, T::default());
         buffer.shrink_to(MAX_KEPT_BUFFER_LEN);
-        let values = &mut buffer[..len];
-        if !matches!(SCRATCH.with_borrow_mut(|scratch| read(values, scratch)), Ok(true)) {
+        let values = &mut buffer[..decoded_len];
+        let is_intact =
+            SCRATCH.with_borrow_mut(|scratch| decompress_page::<T>(bytes, len, values, scratch));
+        if !matches!(is_intact, Ok(true)) {
             return Err(DecodeError::Bad("column: pco cannot decompress it"));
         }
         column.extend(values[wanted].iter().map(|value| (*value).into()));
         Ok(())
     })
+}
+
+/// Fills `values` from the start of a page of `len` values. Returns `false` if the page ends too
+/// early, or if something is left after all `len` values.
+fn decompress_page<T: PcoInteger>(
+    bytes: &[u8],
+    len: usize,
+    values: &mut [T],
+    scratch: &mut DecompressorScratch,
+) -> PcoResult<bool> {
+    let (file, rest) = FileDecompressor::new(bytes)?;
+    let (chunk, rest) = file.chunk_decompressor::<T, _>(rest)?;
+    let mut page = chunk.page_decompressor_with_scratch(rest, len, scratch)?;
+    let progress = page.read(values)?;
+    let is_whole = || progress.finished && page.into_src().is_empty();
+    Ok(progress.n_processed == values.len() && (values.len() < len || is_whole()))
 }
 
 #[cfg(test)]

@@ -80,10 +80,10 @@ mod tests {
     #[test]
     fn keys_sort_by_number_then_time() {
         let keys = [(1, -1), (1, 0), (1, i64::MAX), (2, i64::MIN), (256, 0)];
-        let key = |(number, time_ms)| {
+        let encoded = keys.map(|(number, time_ms)| {
             KeyWriter::new().u64(number).time(Timestamp::from_ms(time_ms)).done()
-        };
-        assert!(keys.map(key).is_sorted());
+        });
+        assert!(encoded.is_sorted());
     }
 
     #[test]

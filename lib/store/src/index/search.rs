@@ -172,8 +172,9 @@ impl MatchedOrdinals {
 
     fn new(matching: RoaringBitmap, member_rows: Range<u32>) -> Self {
         let first_member_row = member_rows.start;
-        let wanted = |row: &u32| matching.range_cardinality(ordinals(row - first_member_row)) > 0;
-        let rows = member_rows.filter(wanted).collect();
+        let rows = member_rows
+            .filter(|row| matching.range_cardinality(ordinals(row - first_member_row)) > 0)
+            .collect();
         MatchedOrdinals { matching, first_member_row, rows }
     }
 

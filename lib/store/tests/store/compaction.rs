@@ -135,7 +135,8 @@ async fn points(
 /// Computes the expected read results from the merged batches.
 fn expected(content: &DeltaSet, groups: &[GroupId], from: Timestamp) -> Answers {
     let tenant_content = &content.tenants[&Tenant::default()];
-    let expected_for_group = |id: &GroupId| {
+    let mut answers = Answers::new();
+    for id in groups {
         let mut openings = Vec::new();
         let mut windows = Vec::new();
         let held = tenant_content.layouts.values().filter_map(|layout_content| {
@@ -160,9 +161,9 @@ fn expected(content: &DeltaSet, groups: &[GroupId], from: Timestamp) -> Answers 
             }
             openings.push(opening);
         }
-        (openings, windows)
-    };
-    groups.iter().map(expected_for_group).collect()
+        answers.push((openings, windows));
+    }
+    answers
 }
 
 async fn check(commits: &[DeltaSet], from: Timestamp) -> Result<(), TestCaseError> {

@@ -81,8 +81,10 @@ impl Segments {
         log_segments: impl DoubleEndedIterator<Item = &'a Segment>,
     ) {
         let known = self.0.back().map(|last| last.first);
-        let unknown = |segment: &&Segment| Some(Position::from(segment.first)) >= known;
-        let new: Vec<&Segment> = log_segments.rev().take_while(unknown).collect();
+        let new: Vec<&Segment> = log_segments
+            .rev()
+            .take_while(|segment| Some(Position::from(segment.first)) >= known)
+            .collect();
         for new in new.into_iter().rev().filter(|new| new.first < new.next) {
             match self.0.back_mut() {
                 Some(last) if last.first == new.first.into() => last.bytes = new.len,

@@ -119,8 +119,9 @@ impl GroupRights {
     pub fn roles(&self) -> Vec<Role> {
         let tenants = self.tenants.iter().filter_map(|name| Tenant::new(name).ok()).collect();
         let scopes = self.scopes.iter().filter_map(|word| Scope::named(word)).collect();
-        let operator = |kind| Role::Operator { is_read_only: kind == Operator::ReadOnly };
-        [Role::Tenants { tenants, scopes }].into_iter().chain(self.operator.map(operator)).collect()
+        let operator =
+            self.operator.map(|kind| Role::Operator { is_read_only: kind == Operator::ReadOnly });
+        [Role::Tenants { tenants, scopes }].into_iter().chain(operator).collect()
     }
 
     fn check(&self, checks: &mut Checks) {

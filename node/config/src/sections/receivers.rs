@@ -93,11 +93,10 @@ fn is_origin(origin: &str) -> bool {
         _ => (host, None),
     };
     let bracketed = name.starts_with('[') && name.ends_with(']');
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b"-._*".contains(&b);
     let named = if bracketed {
         name[1..name.len() - 1].parse::<std::net::Ipv6Addr>().is_ok()
     } else {
-        !name.is_empty() && name.bytes().all(plain)
+        !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._*".contains(&b))
     };
     named && port.is_none_or(|port| port == "*" || port.parse::<u16>().is_ok())
 }

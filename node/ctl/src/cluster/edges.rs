@@ -155,37 +155,38 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
         "SCOPE",
     ]
     .map(str::to_owned);
-    let row = |edge: &EdgeStatus| {
-        let state = match (edge.is_connected, edge.reported_ms) {
-            _ if edge.signed_off_ms.is_some() => format!("signed off {}", age(edge.signed_off_ms)),
-            (true, _) => format!("connected to {}", edge.core),
-            (false, None) => "unreachable".to_owned(),
-            (false, reported_ms) => format!("unreachable, last seen {}", age(reported_ms)),
-        };
-        let EdgeStatus { name, region, id, .. } = edge.clone();
-        let live_link = if edge.is_connected { edge.link } else { None };
-        let link = live_link.map_or("-".to_owned(), |link| {
-            let transport = if link.is_tcp { "TCP" } else { "QUIC" };
-            format!("{transport}, {} ms", link.round_trip_us.div_ceil(1000))
-        });
-        let in_kib = |bytes: u64| format!("{} KiB", bytes.div_ceil(1024));
-        let outlook = match live_link.filter(|link| link.has_backlog).map(|link| link.catch_up_s) {
-            None => String::new(),
-            Some(None) => ", not shrinking".into(),
-            Some(Some(seconds)) => format!(", about {} min left", seconds / 60 + 1),
-        };
-        [
-            name,
-            region,
-            state,
-            link,
-            edge.link.map_or("-".into(), |link| in_kib(link.sent_bytes)),
-            if edge.signed_off_ms.is_some() { "all sent".into() } else { age(edge.complete_to_ms) },
-            in_kib(edge.waiting_bytes) + &outlook,
-            if edge.is_lagging { "lagging" } else { "caught up" }.into(),
-            id,
-            describe(edge.scope.as_ref()),
-        ]
+    print!("{}", table([header].into_iter().chain(edges.iter().map(edge_row)).collect()));
+}
+
+fn edge_row(edge: &EdgeStatus) -> [String; 10] {
+    let state = match (edge.is_connected, edge.reported_ms) {
+        _ if edge.signed_off_ms.is_some() => format!("signed off {}", age(edge.signed_off_ms)),
+        (true, _) => format!("connected to {}", edge.core),
+        (false, None) => "unreachable".to_owned(),
+        (false, reported_ms) => format!("unreachable, last seen {}", age(reported_ms)),
     };
-    print!("{}", table([header].into_iter().chain(edges.iter().map(row)).collect()));
+    let EdgeStatus { name, region, id, .. } = edge.clone();
+    let live_link = if edge.is_connected { edge.link } else { None };
+    let link = live_link.map_or("-".to_owned(), |link| {
+        let transport = if link.is_tcp { "TCP" } else { "QUIC" };
+        format!("{transport}, {} ms", link.round_trip_us.div_ceil(1000))
+    });
+    let in_kib = |bytes: u64| format!("{} KiB", bytes.div_ceil(1024));
+    let outlook = match live_link.filter(|link| link.has_backlog).map(|link| link.catch_up_s) {
+        None => String::new(),
+        Some(None) => ", not shrinking".into(),
+        Some(Some(seconds)) => format!(", about {} min left", seconds / 60 + 1),
+    };
+    [
+        name,
+        region,
+        state,
+        link,
+        edge.link.map_or("-".into(), |link| in_kib(link.sent_bytes)),
+        if edge.signed_off_ms.is_some() { "all sent".into() } else { age(edge.complete_to_ms) },
+        in_kib(edge.waiting_bytes) + &outlook,
+        if edge.is_lagging { "lagging" } else { "caught up" }.into(),
+        id,
+        describe(edge.scope.as_ref()),
+    ]
 }

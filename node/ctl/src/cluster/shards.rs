@@ -5,7 +5,7 @@ use clap::Subcommand;
 use serde_json::json;
 use tributary_admin_proto::json::{name, non_empty, shards_to_json};
 use tributary_admin_proto::{
-    RebuildShardsRequest, ReplicaStatus, ShardStatus, SkipEntryRequest, ranges,
+    RebuildShardsRequest, ShardStatus, SkipEntryRequest, StatusResponse, ranges,
 };
 
 use crate::client::{AdminArgs, Output, print_json};
@@ -94,27 +94,32 @@ async fn list(admin: AdminArgs) -> Result<()> {
     }
     let header = ["SHARD", "LEADER", "REPLICAS", "ENTRIES", "COMPLETE UP TO", "PROBLEM"];
     let header = header.map(str::to_owned);
-    let row = |shard: &ShardStatus| {
-        let leader = non_empty(&shard.leader).map_or("none", |leader| name(&status, leader));
-        let replica = |replica: &ReplicaStatus| {
-            let name = name(&status, &replica.node);
+    let rows = status.shards.iter().map(|shard| shard_row(&status, shard));
+    print!("{}", table([header].into_iter().chain(rows).collect()));
+    Ok(())
+}
+
+fn shard_row(status: &StatusResponse, shard: &ShardStatus) -> [String; 6] {
+    let leader = non_empty(&shard.leader).map_or("none", |leader| name(status, leader));
+    let mut replicas: Vec<_> = shard
+        .replicas
+        .iter()
+        .map(|replica| {
+            let name = name(status, &replica.node);
             match shard.entries - replica.entries {
                 _ if !replica.failure.is_empty() => format!("{name} (failed)"),
                 0 => name.to_owned(),
                 behind => format!("{name} (lagging by {behind} entries)"),
             }
-        };
-        let mut replicas: Vec<_> = shard.replicas.iter().map(replica).collect();
-        replicas.sort();
-        let number = shard.shard.to_string();
-        let entries = shard.entries.to_string();
-        let complete = age(shard.complete_to_ms);
-        let failure = non_empty(&shard.failure)
-            .or(non_empty(&shard.refusal))
-            .unwrap_or(&shard.shortage)
-            .to_owned();
-        [number, leader.into(), replicas.join(", "), entries, complete, failure]
-    };
-    print!("{}", table([header].into_iter().chain(status.shards.iter().map(row)).collect()));
-    Ok(())
+        })
+        .collect();
+    replicas.sort();
+    let number = shard.shard.to_string();
+    let entries = shard.entries.to_string();
+    let complete = age(shard.complete_to_ms);
+    let failure = non_empty(&shard.failure)
+        .or(non_empty(&shard.refusal))
+        .unwrap_or(&shard.shortage)
+        .to_owned();
+    [number, leader.into(), replicas.join(", "), entries, complete, failure]
 }

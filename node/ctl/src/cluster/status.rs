@@ -126,30 +126,32 @@ pub(crate) fn table_of_cores(status: &StatusResponse) -> String {
     let header =
         ["CORE", "ZONE", "ADDRESS", "BUILD", "SHARDS", "LEADERSHIPS", "ROUND TRIPS", "STATE"]
             .map(str::to_owned);
-    let row = |core: &CoreStatus| {
-        let CoreStatus { node, zone, address, holds, leaderships, release, newest_level, .. } =
-            core.clone();
-        let state = match (core.phase().leaving(), non_empty(&core.problem)) {
-            (None, None) if !core.slow_cause.is_empty() => format!("slow: {}", core.slow_cause),
-            (None, None) => "up".into(),
-            (None, Some(problem)) => format!("unreachable: {problem}"),
-            (Some(leaving), None) => leaving.into(),
-            (Some(leaving), Some(_)) => format!("unreachable, {leaving}"),
-        };
-        let ms = core.round_trips_us.values().map(|us| us.div_ceil(1000));
-        let round_trips =
-            ms.clone().min().zip(ms.max()).map(|(least, most)| format!("{least} to {most} ms"));
-        let build = format!("{release}, up to level {newest_level}");
-        [
-            name(status, &node).into(),
-            zone,
-            address,
-            build,
-            holds.to_string(),
-            leaderships.to_string(),
-            round_trips.unwrap_or_default(),
-            state,
-        ]
+    let rows = status.cores.iter().map(|core| core_row(status, core));
+    table([header].into_iter().chain(rows).collect())
+}
+
+fn core_row(status: &StatusResponse, core: &CoreStatus) -> [String; 8] {
+    let CoreStatus { node, zone, address, holds, leaderships, release, newest_level, .. } =
+        core.clone();
+    let state = match (core.phase().leaving(), non_empty(&core.problem)) {
+        (None, None) if !core.slow_cause.is_empty() => format!("slow: {}", core.slow_cause),
+        (None, None) => "up".into(),
+        (None, Some(problem)) => format!("unreachable: {problem}"),
+        (Some(leaving), None) => leaving.into(),
+        (Some(leaving), Some(_)) => format!("unreachable, {leaving}"),
     };
-    table([header].into_iter().chain(status.cores.iter().map(row)).collect())
+    let ms = core.round_trips_us.values().map(|us| us.div_ceil(1000));
+    let round_trips =
+        ms.clone().min().zip(ms.max()).map(|(least, most)| format!("{least} to {most} ms"));
+    let build = format!("{release}, up to level {newest_level}");
+    [
+        name(status, &node).into(),
+        zone,
+        address,
+        build,
+        holds.to_string(),
+        leaderships.to_string(),
+        round_trips.unwrap_or_default(),
+        state,
+    ]
 }

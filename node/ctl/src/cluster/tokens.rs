@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, anyhow};
 use clap::{Args, Subcommand};
-use serde_json::json;
+use serde_json::{Value, json};
 use tributary_access::stored::Field;
 use tributary_access::{Fingerprint, new_secret};
 use tributary_admin_proto::json::scope_to_json;
@@ -156,30 +156,43 @@ pub(crate) async fn run(command: TokenCommand) -> Result<()> {
     };
     let tokens =
         admin.call(async |core| core.list_tokens(ListTokensRequest {}).await).await?.tokens;
-    let role = |token: &TokenInfo| if token.is_for_cores { "core" } else { "edge" };
     if admin.output == Output::Json {
-        let to_json = |token: &TokenInfo| {
-            let TokenInfo { id, name, location, hosts, uses_left, expires_ms, .. } = token;
-            json!({ "id": id, "role": role(token), "name": name, "location": location, "hosts": hosts, "uses_left": uses_left, "expires_ms": expires_ms, "scope": token.scope.as_ref().map(scope_to_json) })
-        };
-        print_json(&tokens.iter().map(to_json).collect());
+        print_json(&tokens.iter().map(token_to_json).collect());
         return Ok(());
     }
     let header = ["ID", "ROLE", "NAME", "REGION OR ZONE", "HOSTS", "USES LEFT", "EXPIRES", "SCOPE"]
         .map(str::to_owned);
-    let row = |token: TokenInfo| {
-        let role = role(&token).to_owned();
-        [
-            token.id,
-            role,
-            token.name,
-            token.location,
-            token.hosts.join(","),
-            token.uses_left.to_string(),
-            expiry(Some(token.expires_ms)),
-            if token.is_for_cores { "-".into() } else { describe(token.scope.as_ref()) },
-        ]
-    };
-    print!("{}", table([header].into_iter().chain(tokens.into_iter().map(row)).collect()));
+    print!("{}", table([header].into_iter().chain(tokens.into_iter().map(token_row)).collect()));
     Ok(())
+}
+
+fn token_to_json(token: &TokenInfo) -> Value {
+    json!({
+        "id": token.id,
+        "role": role_name(token),
+        "name": token.name,
+        "location": token.location,
+        "hosts": token.hosts,
+        "uses_left": token.uses_left,
+        "expires_ms": token.expires_ms,
+        "scope": token.scope.as_ref().map(scope_to_json),
+    })
+}
+
+fn token_row(token: TokenInfo) -> [String; 8] {
+    let role = role_name(&token).to_owned();
+    [
+        token.id,
+        role,
+        token.name,
+        token.location,
+        token.hosts.join(","),
+        token.uses_left.to_string(),
+        expiry(Some(token.expires_ms)),
+        if token.is_for_cores { "-".into() } else { describe(token.scope.as_ref()) },
+    ]
+}
+
+fn role_name(token: &TokenInfo) -> &'static str {
+    if token.is_for_cores { "core" } else { "edge" }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 use tributary_admin_proto::json::non_empty;
 use tributary_admin_proto::{
@@ -145,22 +145,30 @@ fn is_core(node: &NodeRelease) -> bool {
 
 fn print_rollout(rollout: &RolloutStatus, output: Output) {
     if output == Output::Json {
-        let to_json =
-            |NodeRelease { name, release, is_automatic, installing, failures }: &NodeRelease| json!({ "name": name, "release": non_empty(release), "automatic": is_automatic, "installing": non_empty(installing), "failures": failures });
-        return print_json(
-            &json!({ "latest": non_empty(&rollout.latest), "nodes": rollout.nodes.iter().map(to_json).collect::<Vec<_>>() }),
-        );
+        let nodes: Vec<_> = rollout.nodes.iter().map(node_to_json).collect();
+        return print_json(&json!({ "latest": non_empty(&rollout.latest), "nodes": nodes }));
     }
     let header = ["NODE", "RELEASE", "UPGRADES", "INSTALLING"].map(str::to_owned);
-    let row = |node: &NodeRelease| {
+    let rows = rollout.nodes.iter().map(|node| {
         let upgrades = if node.is_automatic { "automatic" } else { "manual" };
         [&node.name, non_empty(&node.release).unwrap_or("unknown"), upgrades, &node.installing]
             .map(str::to_owned)
-    };
-    print!("{}", table([header].into_iter().chain(rollout.nodes.iter().map(row)).collect()));
+    });
+    print!("{}", table([header].into_iter().chain(rows).collect()));
     for node in &rollout.nodes {
         for (release, reason) in &node.failures {
             println!("Release {release} has failed on {}: {reason}", node.name);
         }
     }
+}
+
+fn node_to_json(node: &NodeRelease) -> Value {
+    let NodeRelease { name, release, is_automatic, installing, failures } = node;
+    json!({
+        "name": name,
+        "release": non_empty(release),
+        "automatic": is_automatic,
+        "installing": non_empty(installing),
+        "failures": failures,
+    })
 }

@@ -146,13 +146,15 @@ impl Source {
         until: Timestamp,
     ) -> Result<Slice> {
         let body = Bytes::from(remote_read::encode_request(matchers.to_vec(), after, until));
-        let request = || Request {
-            path: "/read",
-            headers: &remote_read::HEADERS,
-            body: vec![body.clone()],
-            ..Request::default()
-        };
-        let response = self.server.ask(request).await?;
+        let response = self
+            .server
+            .ask(|| Request {
+                path: "/read",
+                headers: &remote_read::HEADERS,
+                body: vec![body.clone()],
+                ..Request::default()
+            })
+            .await?;
         let series = successful_body(&response)
             .and_then(|body| remote_read::decode_response(body, MAX_RESPONSE_BYTES));
         Ok(series.map_or_else(Slice::Refused, Slice::Series))
@@ -182,22 +184,10 @@ impl Source {
             ("time", end.to_string()),
         ];
         let response = self.get("/query", &parameters).await?;
-        let series = |RawSeries { metric, values, histograms }| {
-            ensure!(
-                histograms.is_none(),
-                "{metric} has native histograms, which only remote read returns exactly: leave it out with --match, and delete the progress file"
-            );
-            let point = |(seconds, value): (f64, String)| {
-                let time = Timestamp::from_ms((seconds * 1000.0).round() as i64);
-                Ok((time, value.parse::<f64>()?.into()))
-            };
-            let mut points = values.into_iter().map(point).collect::<Result<_>>()?;
-            keep_first_values(&mut points);
-            Ok((metric, points))
-        };
         match parse_data::<Matrix>(&response) {
             Ok(matrix) => {
-                matrix.result.into_iter().map(series).collect::<Result<_>>().map(Slice::Series)
+                let series = matrix.result.into_iter().map(parse_series);
+                series.collect::<Result<_>>().map(Slice::Series)
             }
             Err(error) => Ok(Slice::Refused(format!("{error:#}"))),
         }
@@ -228,4 +218,18 @@ fn parse_data<T: DeserializeOwned>(response: &Response) -> Result<T> {
         warnings.join("; ")
     );
     Ok(data)
+}
+
+fn parse_series(RawSeries { metric, values, histograms }: RawSeries) -> Result<SeriesPoints> {
+    ensure!(
+        histograms.is_none(),
+        "{metric} has native histograms, which only remote read returns exactly: leave it out with --match, and delete the progress file"
+    );
+    let mut points = Vec::new();
+    for (seconds, value) in values {
+        let time = Timestamp::from_ms((seconds * 1000.0).round() as i64);
+        points.push((time, value.parse::<f64>()?.into()));
+    }
+    keep_first_values(&mut points);
+    Ok((metric, points))
 }

@@ -42,13 +42,15 @@ impl Target {
         for request in divide_into_requests(&parts, REQUEST_SAMPLES) {
             let body = Bytes::from(encode_write_request(request, Version::One));
             let headers = Version::One.headers();
-            let post = || Request {
-                path: "/write",
-                headers: &headers,
-                body: vec![body.clone()],
-                ..Request::default()
-            };
-            let answer = self.server.ask(post).await?;
+            let answer = self
+                .server
+                .ask(|| Request {
+                    path: "/write",
+                    headers: &headers,
+                    body: vec![body.clone()],
+                    ..Request::default()
+                })
+                .await?;
             // A request that is too large is rejected as a whole.
             let outcome = match answer.status {
                 StatusCode::PAYLOAD_TOO_LARGE => (StatusCode::BAD_REQUEST, Some(0)),

@@ -48,9 +48,11 @@ fn listed_model(model: String, fields: &Value) -> Option<ListedModel> {
     };
     let names = fields.as_object()?.keys();
     let price_fields = names.filter(|name| name.contains("cost") || name.contains("pricing"));
-    let has = |part: &str| price_fields.clone().any(|name| name.contains(part));
-    let mut unsupported: Vec<_> =
-        UNSUPPORTED.iter().filter(|(part, _)| has(part)).map(|(_, what)| *what).collect();
+    let mut unsupported: Vec<_> = UNSUPPORTED
+        .iter()
+        .filter(|(part, _)| price_fields.clone().any(|name| name.contains(*part)))
+        .map(|(_, what)| *what)
+        .collect();
     unsupported.dedup();
     let provider = fields["litellm_provider"].as_str().unwrap_or_default().to_owned();
     Some(ListedModel { price, provider, unsupported })

@@ -184,7 +184,7 @@ fn merge(list: &mut Vec<ModelPrice>, chosen: &[ListedModel], from: Date) -> Vec<
 fn print_prices(prices: &[ModelPrice], output: Output, if_none: &str) {
     let header = ["MODEL", "FROM", "INPUT", "CACHE READ", "CACHE WRITE", "OUTPUT"];
     let dollars = |price: Option<f64>| price.map_or("-".into(), |price| price.to_string());
-    let row = |price: &ModelPrice| {
+    let rows = prices.iter().map(|price| {
         [
             printable(&price.model),
             price.from.map_or("-".into(), String::from),
@@ -193,12 +193,12 @@ fn print_prices(prices: &[ModelPrice], output: Output, if_none: &str) {
             dollars(price.cache_write),
             dollars(price.output),
         ]
-    };
+    });
     match output {
         Output::Json => print_json(&json!(prices)),
         Output::Table if prices.is_empty() => println!("{if_none}"),
         Output::Table => {
-            let rows = [header.map(str::to_owned)].into_iter().chain(prices.iter().map(row));
+            let rows = [header.map(str::to_owned)].into_iter().chain(rows);
             print!("{}", table(rows.collect()));
         }
     }

@@ -246,11 +246,11 @@ pub(super) fn wide_delta(service: &str) -> Message {
 /// 300 metrics with descriptions of 1 KB.
 pub(super) fn long_descriptions(service: &str) -> Message {
     let gauge = message().list((1, "dataPoints"), [point(7, 0).double((4, "asDouble"), 1.0)]);
-    let described = |index: usize| {
+    let metrics = (0..300).map(|index| {
         message()
             .text((1, "name"), &format!("described_{index}"))
             .text((2, "description"), &"x".repeat(1000))
             .child((5, "gauge"), &gauge)
-    };
-    request(Signal::Metrics, service, &message().list((2, "metrics"), (0..300).map(described)))
+    });
+    request(Signal::Metrics, service, &message().list((2, "metrics"), metrics))
 }

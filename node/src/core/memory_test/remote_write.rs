@@ -70,9 +70,11 @@ pub(super) fn wide_histograms(name: &str, samples: u64) -> Message {
             .delimited(12, &deltas)
             .varint((15, ""), last_ms - samples + index)
     };
-    let part =
-        |first| series(name, "").list((4, ""), (first..samples.min(first + 500)).map(histogram));
-    message().list((1, ""), (0..samples).step_by(500).map(part))
+    let parts = (0..samples).step_by(500).map(|first| {
+        let histograms = (first..samples.min(first + 500)).map(histogram);
+        series(name, "").list((4, ""), histograms)
+    });
+    message().list((1, ""), parts)
 }
 
 fn many_samples(name: &str) -> Message {

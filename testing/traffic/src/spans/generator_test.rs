@@ -153,8 +153,9 @@ fn a_stamp_renews_ids_and_times_and_leaves_the_rest() {
 fn shuffled_spans_have_the_same_attributes_in_other_orders() {
     let shape = Shape { shuffled: true, ..Shape::default() };
     let request = decode(&requests(&shape, 1, 1, NOW_NS, 0).unwrap().bodies[0]);
-    let keys = |span: &Span| span.attributes.iter().map(|a| a.key.clone()).collect::<Vec<_>>();
-    let orders: BTreeSet<_> = spans(&request).map(|(_, span)| keys(span)).collect();
+    let orders: BTreeSet<Vec<_>> = spans(&request)
+        .map(|(_, span)| span.attributes.iter().map(|a| a.key.clone()).collect())
+        .collect();
     let sets: BTreeSet<BTreeSet<_>> =
         orders.iter().map(|order| order.iter().cloned().collect()).collect();
     assert!(orders.len() > 500);

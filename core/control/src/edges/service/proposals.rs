@@ -128,11 +128,11 @@ impl EdgeService<'_> {
             }
             responses = proposed => {
                 let progress = self.cluster.progress(shard);
-                let response = |answer: Result<_, _>| CommandResponse {
+                let with_progress = |answer: Result<_, _>| CommandResponse {
                     progress: answer.is_ok().then_some(progress),
                     ..answer.into()
                 };
-                Ok(responses.into_iter().map(response).collect())
+                Ok(responses.into_iter().map(with_progress).collect())
             }
         }
     }

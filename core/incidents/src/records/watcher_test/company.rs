@@ -117,8 +117,9 @@ impl Company {
             }
             let slice =
                 Slice { environment: Some(environment.into()), region: Some(region.into()) };
-            let row = |(ends, column): (_, Column)| (slice.clone(), target(ends), column.steps);
-            rows.extend(columns.into_iter().map(row));
+            for (ends, column) in columns {
+                rows.push((slice.clone(), target(ends), column.steps));
+            }
         }
         Company { start, rows, hidden: None, refuses: |_| false }
     }
@@ -235,26 +236,29 @@ impl Watch {
 
     /// The root, the kind, the first minute and the end of each incident.
     pub(super) fn outline(&self) -> Vec<String> {
-        let outline = |Incident { root, kind, since, until, .. }| {
-            let until = until.map(|until| minute(until).to_string());
-            format!("{root} {} {}..{}", kind.name(), minute(since), until.unwrap_or_default())
-        };
-        self.incidents().into_iter().map(outline).collect()
+        self.incidents()
+            .into_iter()
+            .map(|Incident { root, kind, since, until, .. }| {
+                let until = until.map(|until| minute(until).to_string());
+                format!("{root} {} {}..{}", kind.name(), minute(since), until.unwrap_or_default())
+            })
+            .collect()
     }
 
     async fn catch_up(&mut self) {
         let end = self.now;
-        let hidden = self
+        let gaps = self
             .company
             .hidden
             .iter()
-            .filter(|(_, minutes)| self.knows_gap && at(minutes.start) < end);
-        let gap = |(region, minutes): &(&str, Range<i64>)| Gap {
-            region: (*region).into(),
-            since: at(minutes.start),
-            until: end,
-        };
-        let present = Present { end, gaps: hidden.map(gap).collect() };
+            .filter(|(_, minutes)| self.knows_gap && at(minutes.start) < end)
+            .map(|(region, minutes)| Gap {
+                region: (*region).into(),
+                since: at(minutes.start),
+                until: end,
+            })
+            .collect();
+        let present = Present { end, gaps };
         while !self.watcher.has_reached(&present) {
             self.watcher.follow(&self.company, &present).await.unwrap();
         }

@@ -213,8 +213,8 @@ mod tests {
     #[test]
     fn fractions_are_those_that_prometheus_computes() {
         let fraction = |lower, upper, buckets: &[(f64, f64)]| {
-            let bucket = |&(upper, count): &(f64, f64)| Bucket { upper, count };
-            bucket_fraction(lower, upper, &mut buckets.iter().map(bucket).collect())
+            let buckets = buckets.iter().map(|&(upper, count)| Bucket { upper, count });
+            bucket_fraction(lower, upper, &mut buckets.collect())
         };
         let buckets = [(2.0, 10.0), (4.0, 15.0), (INF, 20.0)];
         assert_eq!(fraction(-1.0, 1.0, &buckets), 0.25);

@@ -101,11 +101,12 @@ impl NativeRanges {
     /// histograms.
     fn compute_floats(&mut self, window: SampleRange, step: usize) -> Option<f64> {
         let CellSeries { metric, times, cells, .. } = &self.current;
-        let float = |at: usize| {
-            if let Cell::Float(value) = cells[at] { Some((times[at], value)) } else { None }
-        };
-        let (times, values): (Vec<_>, Vec<_>) =
-            (window.from..window.until).filter_map(float).unzip();
+        let (times, values): (Vec<_>, Vec<_>) = (window.from..window.until)
+            .filter_map(|at| match cells[at] {
+                Cell::Float(value) => Some((times[at], value)),
+                Cell::Histogram(_) => None,
+            })
+            .unzip();
         if values.is_empty() {
             return None;
         }

@@ -48,9 +48,12 @@ impl Replay {
         let Steps { start, end, step } = chunk.steps;
         let found = chunk.found_by_time();
         let advance = async |alerts: &mut Vec<Alert>, time| {
-            let sample =
-                |&(labels, value): &(&Labels, _)| Sample::float(labels.clone(), time, value);
-            let found: Vec<_> = found.get(&time).into_iter().flatten().map(sample).collect();
+            let found: Vec<_> = found
+                .get(&time)
+                .into_iter()
+                .flatten()
+                .map(|&(labels, value)| Sample::float(labels.clone(), time, value))
+                .collect();
             let inputs = Inputs { time, ..chunk.inputs };
             inputs
                 .advance_alerts(chunk.rule, chunk.alerting, &found, alerts, &Results::default())

@@ -134,10 +134,11 @@ impl RuleFill<'_> {
         let mut stored = Samples::new();
         for metric in rule.metrics() {
             let labels = rule.fixed_labels().chain([(METRIC_NAME, metric)]);
-            let matcher = |(name, value)| {
-                Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern")
-            };
-            let matchers = labels.map(matcher).collect();
+            let matchers = labels
+                .map(|(name, value)| {
+                    Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern")
+                })
+                .collect();
             let selection = Selection {
                 tenant: tenant.clone(),
                 matchers,

@@ -60,8 +60,10 @@ pub(super) fn present(
     if !freshness.has_all_shards {
         lacks("", end - STEP);
     }
-    let gap = |(region, since): (&str, Timestamp)| Gap { region: region.into(), since, until: end };
-    let gaps = missing_since.into_iter().filter(|(_, since)| *since < end).map(gap);
+    let gaps = missing_since
+        .into_iter()
+        .filter(|(_, since)| *since < end)
+        .map(|(region, since)| Gap { region: region.into(), since, until: end });
     Present { end, gaps: gaps.collect() }
 }
 

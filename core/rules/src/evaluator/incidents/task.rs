@@ -174,17 +174,17 @@ impl IncidentTask {
     /// Lists the pending checks and replays of late data, the most important first, each with the
     /// time at which it is due.
     fn work_on_late_data(&self, now: Instant) -> Vec<(Instant, Work<'static>)> {
-        let check = |priority| {
+        let checks = Priority::ALL.into_iter().map(|priority| {
             let due_at = self.check_at[priority as usize];
             // The revision of the history can miss a change, so it delays a check only for a while.
             let delayed_at = self.unchanged_until.clamp(due_at, due_at + MAX_CHECK_PAUSE);
             (delayed_at, Work::CheckHistory(priority))
-        };
-        let replay = |priority| {
-            (self.context.replays[priority as usize].free_at(now), Work::Replay(priority))
-        };
+        });
         let ready = Priority::ALL.into_iter().filter(|priority| self.watcher.can_replay(*priority));
-        Priority::ALL.into_iter().map(check).chain(ready.map(replay)).collect()
+        let replays = ready.map(|priority| {
+            (self.context.replays[priority as usize].free_at(now), Work::Replay(priority))
+        });
+        checks.chain(replays).collect()
     }
 
     /// Schedules the next check or replay of late data after `work` has taken `duration`. The

@@ -34,13 +34,13 @@ pub(in crate::evaluator) fn missing_data<'a>(
     let waiting = as_watermarks(context, &context.rules.outages());
     let running = as_watermarks(context, &healing.outages);
     let catalogue = context.catalogue.borrow().clone();
-    let lineages = || catalogue.lineages(&scheduled.tenant);
     let mut missing = BTreeMap::new();
     for rule in rules {
         let id = scheduled.id_of(rule);
-        let running = running
-            .iter()
-            .filter(|_| !healing.done.contains(&id) && lineages().input_delay(id).is_some());
+        let running = running.iter().filter(|_| {
+            !healing.done.contains(&id)
+                && catalogue.lineages(&scheduled.tenant).input_delay(id).is_some()
+        });
         let edges = late.iter().chain(&waiting).chain(running);
         let edges = edges.filter_map(|edge| late_edge(context, edge, scheduled, rule)).collect();
         missing.insert(rule.id, MissingData { edges, holds_alerts: false });

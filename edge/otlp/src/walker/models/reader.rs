@@ -80,14 +80,17 @@ impl ModelReader {
     /// Builds the reader, and adds the resource attributes that it needs to `resource_keys`.
     pub(in crate::walker) fn new(resource_keys: &mut KeyList) -> Self {
         let mut keys = KeyList::default();
-        let row = |&(fact, name): &(Fact, &'static str)| match name.split_once('#') {
-            Some((name, pointer)) => {
-                FactSource { fact, key: keys.index(name), pointer: Some(pointer) }
-            }
-            None => FactSource { fact, key: keys.index(name), pointer: None },
-        };
+        let rows = ATTRIBUTES
+            .iter()
+            .map(|&(fact, name)| match name.split_once('#') {
+                Some((name, pointer)) => {
+                    FactSource { fact, key: keys.index(name), pointer: Some(pointer) }
+                }
+                None => FactSource { fact, key: keys.index(name), pointer: None },
+            })
+            .collect();
         ModelReader {
-            rows: ATTRIBUTES.iter().map(row).collect(),
+            rows,
             keys: AttributeKeys::new(keys.names.iter().map(String::as_str)),
             resource_fallbacks: LABELS
                 .iter()
@@ -202,11 +205,11 @@ impl Facts<'_> {
 
     /// Whether the span's library is known to leave the tokens of the cache out of the input.
     fn lacks_cache(&self, origin: &SpanOrigin<'_>, provider: &str) -> bool {
-        let has = |name: &str| {
+        let has_attribute = |name: &str| {
             self.reader.keys.find(name.as_bytes()).is_some_and(|key| self.values[key].is_some())
         };
         let is_library = |(scope, when_fixed): &(&str, Option<&str>)| {
-            origin.scope == scope.as_bytes() && !when_fixed.is_some_and(has)
+            origin.scope == scope.as_bytes() && !when_fixed.is_some_and(has_attribute)
         };
         provider.contains("anthropic") && INPUT_WITHOUT_CACHE.iter().any(is_library)
     }
@@ -219,9 +222,11 @@ impl Facts<'_> {
     }
 
     fn error_type(&self, span: &[u8]) -> String {
-        let exception = || exception_types(span).last().map(|found| found.text.to_owned());
         let status = self.text(Fact::HttpStatus).unwrap_or_default();
-        let name = self.text(Fact::ErrorType).or_else(exception).unwrap_or_else(|| status.clone());
+        let name = self
+            .text(Fact::ErrorType)
+            .or_else(|| exception_types(span).last().map(|found| found.text.to_owned()))
+            .unwrap_or_else(|| status.clone());
         let name = TextLimit::default().shorten(name);
         let message =
             values(span, SPAN_STATUS).flat_map(|status| values(status, STATUS_MESSAGE)).last();

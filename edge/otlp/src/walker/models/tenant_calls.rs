@@ -184,10 +184,11 @@ impl TenantCalls {
         let next =
             move |from| self.index.range((from, Unbounded)).next().filter(|entry| entry.key == key);
         let first = next(Included(IndexEntry { key, ..IndexEntry::default() }));
-        let after = move |last: &&IndexEntry| {
+        std::iter::successors(first, move |last| {
             next(Excluded(IndexEntry { end_ns: u64::MAX, number: u64::MAX, ..**last }))
-        };
-        std::iter::successors(first, after).take(MAX_SCOPE_SETS).map(|entry| entry.described)
+        })
+        .take(MAX_SCOPE_SETS)
+        .map(|entry| entry.described)
     }
 
     fn first_of(

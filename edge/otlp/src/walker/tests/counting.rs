@@ -195,10 +195,10 @@ fn overflowed_group_gets_its_own_entry_once_the_limit_is_raised() {
 
 #[test]
 fn idle_walker_does_not_keep_indexes_from_being_reused() {
-    let named = |name: &str| request(vec![span(name, NOW, NOW)]).encode_to_vec();
     let mut test_walker = TestWalker::new(&Config::default());
     let fold = |test_walker: &mut TestWalker, name: &str| {
-        test_walker.fold(&named(name), &Tenant::default()).expect("decodes")
+        let bytes = request(vec![span(name, NOW, NOW)]).encode_to_vec();
+        test_walker.fold(&bytes, &Tenant::default()).expect("decodes")
     };
     fold(&mut test_walker, "a");
     assert_eq!(test_walker.groups.retire(|_| false), 1);
@@ -257,7 +257,6 @@ fn bytes_that_are_not_utf8_become_replacement_characters() {
     let text = |text: &str| Value::StringValue(text.into());
     // All marks have the same length, so that they can be replaced in place.
     let marks = ["MARK-NAME", "MARK-CODE", "MARK-LAST", "MARK-KEY_", "MARK-SERV", "MARK-ZONE"];
-    let read = |mark: &str| !["MARK-LAST", "MARK-KEY_"].contains(&mark);
     let mut marked = request(vec![
         span("good", NOW, NOW),
         Span {
@@ -282,7 +281,8 @@ fn bytes_that_are_not_utf8_become_replacement_characters() {
             let all = [bad.clone(), behind].concat();
             let done = test_walker.fold(&all, &Tenant::default()).expect(mark);
             let replaced = format!("{}\u{fffd}", &mark[..8]);
-            assert_eq!(format!("{:?}", done.content).contains(&replaced), read(mark), "{mark}");
+            let is_read = !["MARK-LAST", "MARK-KEY_"].contains(&mark);
+            assert_eq!(format!("{:?}", done.content).contains(&replaced), is_read, "{mark}");
             assert_eq!(done.invalid, 0, "{mark}");
         }
     }
@@ -303,12 +303,14 @@ fn a_default_batch_of_a_collector_is_never_too_large() {
     // Each span is a call to a model from a pod of its own, with a name of the greatest length.
     let pod_block = |number: u64| {
         let text = |key, text: String| attribute(key, Value::StringValue(text));
-        let count = |kind| attribute(&format!("gen_ai.usage.{kind}_tokens"), Value::IntValue(1));
         let tokens =
             ["input", "output", "cache_read.input", "cache_creation.input", "reasoning.output"];
         let mut call = span(&format!("{number:x<1024}"), NOW - 1, NOW - number * SECOND);
         call.kind = 3;
-        call.attributes.extend(tokens.map(count));
+        for kind in tokens {
+            let key = format!("gen_ai.usage.{kind}_tokens");
+            call.attributes.push(attribute(&key, Value::IntValue(1)));
+        }
         call.attributes.push(text("gen_ai.request.model", format!("{number:m<60}")));
         let mut block = request(vec![call]).resource_spans.remove(0);
         let keys = ["k8s.pod.name", "host.name", "service.version", "deployment.environment.name"];
@@ -328,10 +330,11 @@ fn request_with_too_many_cells_or_bytes_is_rejected() {
     let config = Config::default();
     let refused = fold(&config, &bytes).expect_err("too many");
     assert!(matches!(refused, WalkError::TooMany { .. }), "{refused}");
-    let long = |n: usize| attribute(&format!("d{n}"), Value::StringValue("x".repeat(1024)));
     let mut wide = request((0..3_000).map(|n| span(&n.to_string(), NOW, NOW)).collect());
     let resource = wide.resource_spans[0].resource.get_or_insert_default();
-    resource.attributes.extend((0..20).map(long));
+    for n in 0..20 {
+        resource.attributes.push(attribute(&format!("d{n}"), Value::StringValue("x".repeat(1024))));
+    }
     let config =
         Config { dimensions: (0..20).map(|n| format!("d{n}")).collect(), ..Config::default() };
     let refused = fold(&config, &wide.encode_to_vec()).expect_err("too many");
@@ -341,8 +344,9 @@ fn request_with_too_many_cells_or_bytes_is_rejected() {
 #[test]
 fn many_different_resources_are_rejected_and_leave_no_memory_behind() {
     // Each resource has only a `dropped_attributes_count`, of three bytes.
-    let block = |n: u32| [10, 6, 10, 4, 16, n as u8 | 128, (n >> 7) as u8 | 128, (n >> 14) as u8];
-    let bytes: Vec<_> = (0..600_000).flat_map(block).collect();
+    let resource_block =
+        |n: u32| [10, 6, 10, 4, 16, n as u8 | 128, (n >> 7) as u8 | 128, (n >> 14) as u8];
+    let bytes: Vec<_> = (0..600_000).flat_map(resource_block).collect();
     let mut walker = TestWalker::new(&Config::default()).walker;
     let refused = walker.walk(&bytes, &Tenant::default(), ARRIVAL).expect_err("too many");
     assert!(refused.to_string().contains("different resources"), "{refused}");

@@ -88,9 +88,13 @@ fn decoy(known: &[Field], rng: &mut Rng) -> (String, String) {
 
 /// An object with these fields, in this order or shuffled.
 fn object(known: Vec<Field>, in_order: bool, rng: &mut Rng) -> String {
-    let mut named = |name: &str| if rng.one_in(5) { snake(name) } else { name.to_owned() };
-    let mut fields: Vec<(String, String)> =
-        known.iter().map(|(name, value)| (named(name), value.clone())).collect();
+    let mut fields: Vec<(String, String)> = known
+        .iter()
+        .map(|&(name, ref value)| {
+            let name = if rng.one_in(5) { snake(name) } else { name.to_owned() };
+            (name, value.clone())
+        })
+        .collect();
     if !in_order {
         rng.shuffle(&mut fields);
     }

@@ -51,13 +51,15 @@ impl TestEdge {
     }
 
     fn read(&mut self, spans: &[Scoped]) -> (Vec<(String, f64)>, ClaimedCalls) {
-        let block = |(name, span): &Scoped| ScopeSpans {
-            scope: Some(InstrumentationScope { name: (*name).into(), ..Default::default() }),
-            spans: vec![span.clone()],
-            ..ScopeSpans::default()
-        };
         let mut request = request(Vec::new());
-        request.resource_spans[0].scope_spans = spans.iter().map(block).collect();
+        request.resource_spans[0].scope_spans = spans
+            .iter()
+            .map(|(name, span)| ScopeSpans {
+                scope: Some(InstrumentationScope { name: (*name).into(), ..Default::default() }),
+                spans: vec![span.clone()],
+                ..ScopeSpans::default()
+            })
+            .collect();
         let bytes = &request.encode_to_vec();
         let mut claimed = ClaimedCalls::new(self.recent.clone(), self.tenant.clone());
         let received = ReceivedSpans { bytes, tenant: &self.tenant, arrival: ARRIVAL, pods: None };
@@ -330,8 +332,10 @@ fn tokens_keep_their_model_when_a_dimension_overflows() {
 fn a_busy_tenant_does_not_displace_the_calls_of_another() {
     let mut edge = counted(&[&[("a", call("g.response.id=quiet"))]]);
     let quiet = std::mem::replace(&mut edge.tenant, Tenant::new("busy").unwrap());
-    let large = |number| ("a", call(&format!("g.response.id={number} g.system={:x<1000}", "")));
-    edge.accept(&(0..12_000).map(large).collect::<Vec<_>>());
+    let large_calls: Vec<_> = (0..12_000)
+        .map(|number| ("a", call(&format!("g.response.id={number} g.system={:x<1000}", ""))))
+        .collect();
+    edge.accept(&large_calls);
     assert!((15 << 20..=16 << 20).contains(&edge.recent.bytes()), "{}", edge.recent.bytes());
     edge.tenant = quiet;
     edge.accept(&[("b", call("g.response.id=quiet"))]);

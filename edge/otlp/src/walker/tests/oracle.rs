@@ -213,10 +213,10 @@ fn derived(
     config: &Config,
 ) -> Vec<(Group, Option<u128>)> {
     let labels = |names: &[String], own: &[KeyValue]| {
-        let value = |name| find(own, name).or_else(|| find(resource, name));
-        Labels::from_pairs(
-            names.iter().filter_map(|name| Some((name.as_str(), first_kib(&text(value(name)?))))),
-        )
+        Labels::from_pairs(names.iter().filter_map(|name| {
+            let value = find(own, name).or_else(|| find(resource, name))?;
+            Some((name.as_str(), first_kib(&text(value))))
+        }))
     };
     let mut groups = Vec::new();
     if let Some(pod) = find(resource, "k8s.pod.name").map(text).filter(|pod| !pod.is_empty()) {

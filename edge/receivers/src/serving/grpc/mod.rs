@@ -81,9 +81,10 @@ async fn handle(
     if let Some(signal) = Signal::from_grpc_path(path) {
         // Reject the request before any of its message has been received.
         let admission = service.export_handler.admit(signal, &head.headers)?;
-        let open =
-            |coding, length| service.export_handler.unpacker(&admission, coding, Some(length));
-        let message = receive(service, head, body, open).await?;
+        let message = receive(service, head, body, |coding, length| {
+            service.export_handler.unpacker(&admission, coding, Some(length))
+        })
+        .await?;
         let exporting = service.export_handler.export(admission, Encoding::Protobuf, message);
         let answer = exporting.await?.encode(Encoding::Protobuf);
         let frame = if answer.is_empty() { EMPTY_MESSAGE } else { framed(&answer) };
@@ -92,10 +93,10 @@ async fn handle(
     let call = health::HealthMethod::from_path(path).ok_or(RejectReason::UnknownPath(
         "use the method Export of OTLP's TraceService, MetricsService or LogsService",
     ))?;
-    let open = |coding, length| {
+    let message = receive(service, head, body, |coding, length| {
         service.export_handler.unpacker_up_to(health::MAX_REQUEST_BYTES, coding, Some(length))
-    };
-    let message = receive(service, head, body, open).await?;
+    })
+    .await?;
     let is_known_service = health::is_known_service(&message.bytes)?;
     match call {
         health::HealthMethod::Check => {

@@ -45,8 +45,9 @@ impl Block {
     ) -> Result<(), DecodeError> {
         let EncodedBlock { visible, hidden } = EncodedBlock::from_entry(entry)?;
         for (bytes, windows) in [(visible, &mut self.visible), (hidden, &mut self.hidden)] {
-            let take = |first, end, delta: &Delta| windows.push(first, end, delta);
-            reader.read(bytes, layout, Wanted::ALL, take)?;
+            reader.read(bytes, layout, Wanted::ALL, |first, end, delta: &Delta| {
+                windows.push(first, end, delta);
+            })?;
         }
         Ok(())
     }

@@ -75,8 +75,11 @@ fn encode_columns(deltas: &[&Delta], layout: &Layout, divisor: u128) -> Vec<u8> 
     w.varint(divisor);
     w.varint(((least << 1) ^ (least >> 127)) as u128);
     for shift in [0, u64::BITS] {
-        let half = |difference: &i128| (difference.wrapping_sub(least) as u128 >> shift) as u64;
-        column::write_for_deltas(&differences.iter().map(half).collect::<Vec<_>>(), &mut w);
+        let halves: Vec<_> = differences
+            .iter()
+            .map(|difference| (difference.wrapping_sub(least) as u128 >> shift) as u64)
+            .collect();
+        column::write_for_deltas(&halves, &mut w);
     }
     w.into_bytes()
 }
@@ -188,10 +191,12 @@ impl PossibleSums {
 /// its bucket. Overflow is harmless, because the reader and the writer compute the same estimate.
 #[inline]
 fn estimate(buckets: &[(u16, u64)], middles_ns: &[u64], divisor: u128) -> u128 {
-    let product = |&(bucket, units): &(u16, u64)| {
-        u128::from(middles_ns[usize::from(bucket)] / 1000) * u128::from(units)
-    };
-    let sum = buckets.iter().map(product).fold(0, u128::wrapping_add);
+    let sum = buckets
+        .iter()
+        .map(|&(bucket, units)| {
+            u128::from(middles_ns[usize::from(bucket)] / 1000) * u128::from(units)
+        })
+        .fold(0, u128::wrapping_add);
     divided(sum, divisor)
 }
 

@@ -81,11 +81,11 @@ impl Windows {
         self.combine(|windows| {
             let end = interval.end(interval.start(windows[0].end.timestamp()));
             let mut units = 0;
-            let fits = |window: &&Window| {
+            let fits_into_sum = |window: &&Window| {
                 units += largest_number(&window.delta);
                 window.end.timestamp() <= end && units <= u128::from(u64::MAX)
             };
-            windows.iter().take_while(fits).count().max(1)
+            windows.iter().take_while(fits_into_sum).count().max(1)
         });
     }
 

@@ -96,11 +96,11 @@ pub(super) fn read(r: &mut Reader<'_>, rows: usize) -> Result<Vec<i64>, DecodeEr
         tag @ (STEPS | SPARSE_STEPS) => {
             let first = r.signed()?;
             let steps = read_differences(r, rows.saturating_sub(1), tag == SPARSE_STEPS)?;
-            let add = |value: &mut i64, step| {
+            let values = std::iter::once(0).chain(steps).take(rows).scan(first, |value, step| {
                 *value = value.wrapping_add(step);
                 Some(*value)
-            };
-            Ok(std::iter::once(0).chain(steps).take(rows).scan(first, add).collect())
+            });
+            Ok(values.collect())
         }
         _ => Err(DecodeError::Bad("samples: integers")),
     }
@@ -214,11 +214,13 @@ mod tests {
             steps in vec(prop_oneof![9 => Just(0), 1 => -9..9i64, 1 => any::<i64>()], 0..40),
             unit in prop_oneof![Just(1), Just(4096), any::<i64>()],
         ) {
-            let add = |value: &mut i64, step: i64| {
-                *value = value.wrapping_add(step.wrapping_mul(unit));
-                Some(*value)
-            };
-            let values: Vec<i64> = steps.into_iter().scan(start, add).collect();
+            let values: Vec<i64> = steps
+                .into_iter()
+                .scan(start, |value: &mut i64, step: i64| {
+                    *value = value.wrapping_add(step.wrapping_mul(unit));
+                    Some(*value)
+                })
+                .collect();
             let bytes = written(&values);
             let mut r = Reader::new(&bytes);
             prop_assert_eq!(read(&mut r, values.len()), Ok(values));

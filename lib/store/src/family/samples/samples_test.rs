@@ -42,10 +42,10 @@ fn every(interval_ms: i64, values: impl IntoIterator<Item = f64>) -> Points {
 
 /// Pseudorandom numbers below `most`, from a fixed sequence.
 fn draws(most: u64) -> impl Iterator<Item = u64> {
-    let next = |state: &u64| {
+    let states = std::iter::successors(Some(1u64), |state| {
         Some(state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407))
-    };
-    std::iter::successors(Some(1), next).skip(1).map(move |state| (state >> 33) % most)
+    });
+    states.skip(1).map(move |state| (state >> 33) % most)
 }
 
 fn sums(draws: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
@@ -80,8 +80,8 @@ fn a_typical_series_takes_few_bytes_a_sample() {
     let requests: Vec<f64> = sums(draws(60)).map(|sum| sum as f64).take(2880).collect();
     let mut stale = requests.clone();
     stale[4] = STALE;
-    let rare = |draw| if draw < 3 { draw + 1 } else { 0 };
-    let errors = sums(draws(60).map(rare)).map(|sum| sum as f64);
+    let rare_draws = draws(60).map(|draw| if draw < 3 { draw + 1 } else { 0 });
+    let errors = sums(rare_draws).map(|sum| sum as f64);
     let cpu_seconds = sums(draws(90)).map(|sum| (512_345 + sum) as f64 / 100.0);
     let resident = draws(2000).map(|pages| ((50_000 + pages) * 4096) as f64);
     // Maximum size of a row with 8, 60 and 2,880 samples, in bytes.
@@ -142,8 +142,10 @@ fn values() -> impl Strategy<Value = Vec<f64>> {
     use proptest::collection::vec;
     let one_kind =
         (any::<i32>(), 0..12, vec(0..999i32, 1..70)).prop_map(|(first, places, steps)| {
-            let value = |step| (f64::from(first) + f64::from(step)) / 10f64.powi(places);
-            steps.into_iter().map(value).collect()
+            steps
+                .into_iter()
+                .map(|step| (f64::from(first) + f64::from(step)) / 10f64.powi(places))
+                .collect()
         });
     prop_oneof![one_kind, vec(value(), 0..20)]
 }

@@ -31,10 +31,11 @@ pub(super) fn write(values: &[f64], w: &mut Writer) {
     };
     let power = POWERS[usize::from(decimal_places)];
     let whole: Vec<i64> = values.iter().map(|value| whole(*value, power)).collect();
-    let correction = |(value, whole): (&f64, &i64)| {
-        float_index(*value).wrapping_sub(float_index(*whole as f64 / power))
-    };
-    let corrections: Vec<i64> = values.iter().zip(&whole).map(correction).collect();
+    let corrections: Vec<i64> = values
+        .iter()
+        .zip(&whole)
+        .map(|(value, whole)| float_index(*value).wrapping_sub(float_index(*whole as f64 / power)))
+        .collect();
     let whole = Integers::new(&whole);
     let corrections = Integers::new(&corrections);
     if corrections.bits() > 0 {
@@ -57,9 +58,10 @@ pub(super) fn read(r: &mut Reader<'_>, rows: usize) -> Result<Vec<f64>, DecodeEr
     let power = *POWERS.get(usize::from(form)).ok_or(DecodeError::Bad("samples: form"))?;
     let whole = integers::read(r, rows)?;
     let corrections = integers::read(r, rows)?;
-    let value =
-        |(whole, correction)| float_at(float_index(whole as f64 / power).wrapping_add(correction));
-    Ok(whole.into_iter().zip(corrections).map(value).collect())
+    let values = whole.into_iter().zip(corrections).map(|(whole, correction)| {
+        float_at(float_index(whole as f64 / power).wrapping_add(correction))
+    });
+    Ok(values.collect())
 }
 
 /// Returns the smallest number of decimal places with which all values are near a decimal.

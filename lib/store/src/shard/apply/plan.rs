@@ -503,8 +503,9 @@ mod tests {
         for number in 0..series {
             let labels =
                 Labels::from_pairs([("a", "x".repeat(label_bytes)), ("n", number.to_string())]);
-            let time = |day| Timestamp::from_ms(1) + Millis::from_days(day);
-            let points = (0..days).map(|day| (time(day), SampleValue::Float(0))).collect();
+            let points = (0..days)
+                .map(|day| (Timestamp::from_ms(1) + Millis::from_days(day), SampleValue::Float(0)))
+                .collect();
             let id = SeriesId::from_labels(&tenant, &labels);
             deltas.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
         }

@@ -61,8 +61,9 @@ impl Completeness {
     pub fn for_awaited_edges(&self, is_awaited: impl Fn(EdgeId) -> bool) -> Option<Timestamp> {
         let awaited = self.live.iter().filter(|(producer, _)| is_awaited(producer.edge));
         let lowest = awaited.map(|(_, watermark)| *watermark).min();
-        let latest = || self.live.iter().map(|(_, watermark)| *watermark).max();
-        lowest.or_else(latest).or(self.complete_to)
+        lowest
+            .or_else(|| self.live.iter().map(|(_, watermark)| *watermark).max())
+            .or(self.complete_to)
     }
 }
 

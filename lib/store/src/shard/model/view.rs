@@ -199,10 +199,10 @@ impl View {
         &self,
         tenant: &Tenant,
     ) -> impl Iterator<Item = (Timestamp, &Arc<Layout>)> {
-        let last_used = |id| {
-            self.layouts_last_used.get(&(tenant.clone(), id)).copied().unwrap_or(Timestamp::MIN)
-        };
-        self.layouts(tenant).map(move |(id, layout)| (last_used(id), layout))
+        self.layouts(tenant).map(move |(id, layout)| {
+            let last_used = self.layouts_last_used.get(&(tenant.clone(), id)).copied();
+            (last_used.unwrap_or(Timestamp::MIN), layout)
+        })
     }
 
     /// A hash of the last batch of each live producer and of the cutoffs. Replicas that have

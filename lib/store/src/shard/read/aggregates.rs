@@ -75,8 +75,10 @@ impl View {
         range: TimeRange,
     ) -> tributary_disk::Result<BTreeMap<GroupId, Arc<Group>>> {
         let selector = MetricSelector::new(matchers, naming);
-        let narrows = |matcher: &&Matcher| matcher.name() != METRIC_NAME && !matcher.matches_all();
-        let label_matchers: Vec<_> = matchers.iter().filter(narrows).collect();
+        let label_matchers: Vec<_> = matchers
+            .iter()
+            .filter(|matcher| matcher.name() != METRIC_NAME && !matcher.matches_all())
+            .collect();
         let mut aggregates = BTreeMap::new();
         for members in Family::BUILT_IN {
             if let Some(family) = members.aggregate()

@@ -89,7 +89,7 @@ impl View {
             values.push(rows.into_iter().map(Bytes::from).collect());
         }
         // Merge the parts first: a group or series that is in several of them counts once.
-        let read = || {
+        let merge_and_count = || {
             let rows = index::merge(&values)?;
             let directory = Directory::decode(rows.first().map_or(&[], Vec::as_slice))?;
             let fields = directory.fields().iter().map(|field| {
@@ -102,7 +102,7 @@ impl View {
             Ok(Members { day: Some(day.start()), count: directory.series_refs().into(), fields })
         };
         let key = parts.last().map(|part| part.rows().index_row(0)).unwrap_or_default();
-        off_runtime(read).map_err(|damage| self.damaged(family::RECENT, &key, damage))
+        off_runtime(merge_and_count).map_err(|damage| self.damaged(family::RECENT, &key, damage))
     }
 
     /// Builds the index rows of a day in memory, without the `deleted` groups or series. The stored

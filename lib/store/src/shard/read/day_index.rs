@@ -87,7 +87,7 @@ impl View {
                 let end = member_rows.end.min(first + ROWS_PER_READ);
                 let range = (part.rows().index_row(first), part.rows().index_row(end));
                 let rows = self.scan(part.rows().family(), vec![range]).await?;
-                let read = || -> Result<(), Damaged> {
+                let visit_rows = || -> Result<(), Damaged> {
                     for (number, (_, row)) in (first..).zip(rows.iter().flatten()) {
                         let chunk = decode_members(number, row)?;
                         for at in 0..chunk.len() {
@@ -97,19 +97,18 @@ impl View {
                     Ok(())
                 };
                 let bytes = rows.iter().flatten().map(|(_, row)| row.len()).sum();
-                let visited = off_runtime_if_large(bytes, read);
+                let visited = off_runtime_if_large(bytes, visit_rows);
                 visited.map_err(|damage| self.damaged_part(part, damage))?;
             }
         }
         let pending = pending_by_day(tenant, &self.head).remove(&(kind, day)).unwrap_or_default();
         let bytes = pending.iter().map(|entry| entry.definition.len()).sum();
-        let read = || -> Result<(), DecodeError> {
+        let visited = off_runtime_if_large(bytes, || -> Result<(), DecodeError> {
             for entry in &pending {
                 visit_once(entry.series_ref.id(), entry.definition)?;
             }
             Ok(())
-        };
-        let visited = off_runtime_if_large(bytes, read);
+        });
         visited.expect("the head has only valid definitions");
         Ok(())
     }

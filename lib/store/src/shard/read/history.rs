@@ -190,10 +190,12 @@ impl HistoryBuilder<'_> {
 
     fn check_size(&mut self) {
         let Some(max) = self.projection.max_values else { return };
-        let values = |builder: &LayoutBuilder| {
-            builder.history.windows.values() + builder.history.hidden.values()
-        };
-        self.is_too_large |= self.layouts.iter().map(values).sum::<usize>() > max;
+        let values: usize = self
+            .layouts
+            .iter()
+            .map(|builder| builder.history.windows.values() + builder.history.hidden.values())
+            .sum();
+        self.is_too_large |= values > max;
     }
 }
 

@@ -27,9 +27,11 @@ impl View {
     ) -> tributary_disk::Result<Vec<Arc<Directory>>> {
         let rows: Vec<_> = parts.iter().map(|part| (*part, 0)).collect();
         let decode: Decode = |_, row| Ok(CachedRow::Directory(Directory::decode(row)?.into()));
-        let directory =
-            |row| if let CachedRow::Directory(decoded) = row { Some(decoded) } else { None };
-        self.cached_rows(&rows, decode, directory).await
+        self.cached_rows(&rows, decode, |row| match row {
+            CachedRow::Directory(directory) => Some(directory),
+            _ => None,
+        })
+        .await
     }
 
     /// Returns term rows of parts by their numbers.
@@ -39,8 +41,11 @@ impl View {
     ) -> tributary_disk::Result<Vec<Arc<TermRow>>> {
         let decode: Decode =
             |number, row| Ok(CachedRow::Terms(TermRow::decode(number, row)?.into()));
-        let terms = |row| if let CachedRow::Terms(decoded) = row { Some(decoded) } else { None };
-        self.cached_rows(rows, decode, terms).await
+        self.cached_rows(rows, decode, |row| match row {
+            CachedRow::Terms(terms) => Some(terms),
+            _ => None,
+        })
+        .await
     }
 
     /// Passes the groups or series that were found in a part to `take`, in the order of their ids.
@@ -52,11 +57,14 @@ impl View {
     ) -> tributary_disk::Result<()> {
         let decode: Decode =
             |number, row| Ok(CachedRow::Members(MemberRow::decode(number, row)?.into()));
-        let members =
-            |row| if let CachedRow::Members(decoded) = row { Some(decoded) } else { None };
         for numbers in found.rows().chunks(MEMBER_ROWS_PER_READ) {
             let rows: Vec<_> = numbers.iter().map(|number| (part, *number)).collect();
-            let rows = self.cached_rows(&rows, decode, members).await?;
+            let rows = self
+                .cached_rows(&rows, decode, |row| match row {
+                    CachedRow::Members(members) => Some(members),
+                    _ => None,
+                })
+                .await?;
             for (number, row) in numbers.iter().zip(&rows) {
                 for member in found.members(*number, row) {
                     take(member.map_err(|damage| self.damaged_part(part, damage))?)?;
@@ -101,8 +109,11 @@ impl View {
             let is_missing =
                 |at: &usize| entries[*at].is_none() && rows[*at].0.rows().family() == family;
             let missing: Vec<_> = (0..rows.len()).filter(is_missing).collect();
-            let range = |at: &usize| single_key_range(rows[*at].0.rows().index_row(rows[*at].1));
-            let found = self.scan(family, missing.iter().map(range).collect()).await?;
+            let ranges = missing
+                .iter()
+                .map(|&at| single_key_range(rows[at].0.rows().index_row(rows[at].1)))
+                .collect();
+            let found = self.scan(family, ranges).await?;
             for (at, found) in missing.into_iter().zip(found) {
                 let Some((row_key, value)) = found.first() else { continue };
                 let row = decode(rows[at].1, value)

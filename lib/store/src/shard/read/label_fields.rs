@@ -28,11 +28,11 @@ impl View {
         let parts: Vec<_> =
             self.catalogue.index_parts(tenant, SeriesKind::Groups, &days).iter().collect();
         self.add_fields_of_parts(&parts, &mut fields).await?;
-        let dimension = |field: &String| match Field::from_name(field) {
+        let dimensions = fields.iter().filter_map(|field| match Field::from_name(field) {
             Some(Field::Dimension(name)) => Some(name.to_owned()),
             _ => None,
-        };
-        Ok(fields.iter().filter_map(dimension).collect())
+        });
+        Ok(dimensions.collect())
     }
 
     /// Returns the [names](Field::name) of the dimensions and the external labels that the tenant's

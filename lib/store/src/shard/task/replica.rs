@@ -60,8 +60,10 @@ impl Replica {
         import: Option<Import>,
         metadata: Vec<(MetadataKey, Bytes)>,
     ) -> Result<(), ExportError> {
-        let request = |reply| ShardRequest::Replace(ReplaceShard { import, metadata, reply });
-        ask(self.shard, &self.requests, request).await?
+        ask(self.shard, &self.requests, |reply| {
+            ShardRequest::Replace(ReplaceShard { import, metadata, reply })
+        })
+        .await?
     }
 
     /// Appends records to the log and applies all of it, while no consensus algorithm drives the
@@ -133,7 +135,9 @@ impl Replica {
         stream: StreamId,
         until: Index,
     ) -> Result<Vec<Vec<CommandResponse>>, ProposeError> {
-        let request = |reply| ShardRequest::Apply(ApplyRequest { stream, until, reply });
-        ask(self.shard, &self.requests, request).await?
+        ask(self.shard, &self.requests, |reply| {
+            ShardRequest::Apply(ApplyRequest { stream, until, reply })
+        })
+        .await?
     }
 }

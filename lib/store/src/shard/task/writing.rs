@@ -314,8 +314,9 @@ async fn export_to(shard: ShardId, writer: &mut Writer, exports: Vec<ExportReque
             continue;
         }
         let exported = writer.database.export(&dir).await;
-        let unavailable =
-            |error: DiskError| ProposeError::Unavailable { shard, reason: error.to_string() };
-        let _ = reply.send(exported.map(|()| writer.written).map_err(unavailable));
+        let written = exported
+            .map(|()| writer.written)
+            .map_err(|error| ProposeError::Unavailable { shard, reason: error.to_string() });
+        let _ = reply.send(written);
     }
 }

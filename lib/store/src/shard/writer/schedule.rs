@@ -104,8 +104,11 @@ impl<'a> Schedule<'a> {
             &mut lists().flat_map(|(tenant, runs)| self.sum_days(tenant, runs)),
             &mut tenants.flat_map(|tenant| self.index_months(tenant)),
         ];
-        let allowed = |jobs| Iterator::filter(jobs, &is_allowed).take(MAX_JOBS).collect::<Vec<_>>();
-        kinds.into_iter().map(allowed).find(|jobs| !jobs.is_empty()).unwrap_or_default()
+        kinds
+            .into_iter()
+            .map(|jobs| Iterator::filter(jobs, &is_allowed).take(MAX_JOBS).collect::<Vec<_>>())
+            .find(|jobs| !jobs.is_empty())
+            .unwrap_or_default()
     }
 
     /// Plans the jobs that rewrite runs without their deleted data (purges). Returns the log entry

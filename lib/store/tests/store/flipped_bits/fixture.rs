@@ -174,7 +174,8 @@ impl SentData {
     pub(crate) fn expected(&self, from: Timestamp) -> Vec<GroupResult> {
         let layout_content =
             &self.content.tenants[&Tenant::default()].layouts[&Layout::default().id()];
-        let expected_for_group = |id| {
+        let mut results = Vec::new();
+        for id in self.ids() {
             let mut opening = (0u128, 0u128);
             let mut windows = Vec::new();
             for (end, delta) in &layout_content.groups[&id].windows {
@@ -185,9 +186,9 @@ impl SentData {
                     windows.push((*end, delta.clone()));
                 }
             }
-            (opening, windows)
-        };
-        self.ids().into_iter().map(expected_for_group).collect()
+            results.push((opening, windows));
+        }
+        results
     }
 
     pub(crate) fn expected_points(&self, from: Timestamp) -> Vec<BTreeMap<Timestamp, SampleValue>> {
@@ -201,21 +202,22 @@ impl SentData {
 
 /// Lists the SST files, each with the column family that its properties name.
 pub(crate) fn tables(folder: &Path) -> Vec<(String, PathBuf)> {
-    const NAMES: [&str; 3] = ["commit", "recent", "archive"];
     let files = fs::read_dir(folder.join("shards/00000")).expect("a shard");
     let paths = files.map(|file| file.expect("a file").path());
-    let with_family = |path: PathBuf| {
-        let bytes = fs::read(&path).expect("reads");
-        let is_named = |name: &&str| {
-            // The property `rocksdb.column.family.name`, whose value follows it.
-            let property = format!("name{name}");
-            bytes.windows(property.len()).any(|part| part == property.as_bytes())
-        };
-        let name = NAMES.into_iter().find(is_named).expect("a table has a family");
-        (name.to_owned(), path)
-    };
     let is_table = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "sst");
-    let mut tables: Vec<_> = paths.filter(is_table).map(with_family).collect();
+    let mut tables: Vec<_> =
+        paths.filter(is_table).map(|path| (table_family(&path).to_owned(), path)).collect();
     tables.sort();
     tables
+}
+
+fn table_family(path: &Path) -> &'static str {
+    const NAMES: [&str; 3] = ["commit", "recent", "archive"];
+    let bytes = fs::read(path).expect("reads");
+    let is_named = |name: &&str| {
+        // The property `rocksdb.column.family.name`, whose value follows it.
+        let property = format!("name{name}");
+        bytes.windows(property.len()).any(|part| part == property.as_bytes())
+    };
+    NAMES.into_iter().find(is_named).expect("a table has a family")
 }

@@ -64,11 +64,13 @@ fn time(seq: u64) -> Timestamp {
 
 /// Returns the labels of a series that belongs to `shard`.
 fn series(shard: ShardId) -> Labels {
-    let named = |n: u32| Labels::from_pairs([("__name__", format!("m{n}"))]);
     let is_home = |labels: &Labels| {
         SeriesId::from_labels(&Tenant::default(), labels).shard(SHARDS) == shard.0
     };
-    (0..).map(named).find(is_home).expect("there are many")
+    (0u32..)
+        .map(|n| Labels::from_pairs([("__name__", format!("m{n}"))]))
+        .find(is_home)
+        .expect("there are many")
 }
 
 async fn filled(folder: &Path) {
@@ -136,10 +138,10 @@ async fn what_is_damaged_of_one_shard_refuses_no_other() {
         assert_eq!(refused, if is_refused { vec![HURT] } else { vec![] }, "{what}");
         let each = (ROWS + LOGGED) as usize;
         let expected = |hurt: Option<usize>| -> Vec<_> {
-            let shards = (0..SHARDS).map(ShardId);
-            let held =
-                |shard| if shard == HURT { Some((shard, hurt?)) } else { Some((shard, each)) };
-            shards.filter_map(held).collect()
+            (0..SHARDS)
+                .map(ShardId)
+                .filter_map(|shard| Some((shard, if shard == HURT { hurt? } else { each })))
+                .collect()
         };
         if !is_refused {
             assert_eq!(node.sample_counts().await, expected(Some(each)), "{what}");

@@ -49,10 +49,11 @@ impl Names {
             explicit(Millis::MINUTE, vec![1_000, 1_000_000]),
             explicit(Millis::from_secs(30), vec![]),
         ];
-        let residents = |shard| {
-            tenants.iter().map(|tenant| Residents::new(tenant, shard, more_labels)).collect()
-        };
-        let shards = (0..SHARDS).map(residents).collect();
+        let shards = (0..SHARDS)
+            .map(|shard| {
+                tenants.iter().map(|tenant| Residents::new(tenant, shard, more_labels)).collect()
+            })
+            .collect();
         let classic_buckets =
             layouts.iter().map(|layout| layout.classic_buckets(&BOUNDS_NS)).collect();
         Names { tenants, layouts, classic_buckets, shards }

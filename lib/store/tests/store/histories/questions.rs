@@ -217,13 +217,15 @@ impl Question {
             }
             Question::Series { tenant, series, from, to } => {
                 let from = state.cutoffs(*tenant).samples.max(*from);
-                let result = |series: &usize| state.plain.series(*tenant, *series, from, *to);
-                Answer::Series(series.iter().map(result).collect())
+                let results =
+                    series.iter().map(|series| state.plain.series(*tenant, *series, from, *to));
+                Answer::Series(results.collect())
             }
             Question::Exemplars { tenant, groups, from, to } => {
                 let from = state.cutoffs(*tenant).exemplars.max(*from);
-                let result = |group: &usize| state.plain.exemplars(*tenant, *group, from, *to);
-                Answer::Exemplars(groups.iter().map(result).collect())
+                let results =
+                    groups.iter().map(|group| state.plain.exemplars(*tenant, *group, from, *to));
+                Answer::Exemplars(results.collect())
             }
             Question::Completeness => Answer::Completeness(state.completeness()),
             Question::Everything => Answer::Everything(state.kept(), state.completeness()),
@@ -467,7 +469,7 @@ fn differences<K: Ord + fmt::Debug, V: PartialEq + fmt::Debug>(
 ) -> Vec<String> {
     let keys: std::collections::BTreeSet<_> = expected.keys().chain(result.keys()).collect();
     let differ = keys.into_iter().filter(|key| expected.get(key) != result.get(key)).take(5);
-    let line =
-        |key| format!("{key:?}: expected {:?}, told {:?}", expected.get(key), result.get(key));
-    differ.map(line).collect()
+    differ
+        .map(|key| format!("{key:?}: expected {:?}, told {:?}", expected.get(key), result.get(key)))
+        .collect()
 }

@@ -52,8 +52,8 @@ pub(crate) async fn send(
     let at_a_time = if pace == Pace::AtOnce { planned.len().max(1) } else { 1 };
     let mut answered = Vec::new();
     for planned in planned.chunks(at_a_time) {
-        let resolve = |planned| edges.resolve(planned, names, is_careful);
-        let proposals: Vec<_> = planned.iter().flat_map(resolve).collect();
+        let proposals: Vec<_> =
+            planned.iter().flat_map(|planned| edges.resolve(planned, names, is_careful)).collect();
         if pace == Pace::AtOnce {
             answered.extend(propose_all(subject, proposals, progress).await);
         } else {

@@ -19,16 +19,19 @@ pub(crate) fn add(content: &mut DeltaSet, names: &Names, shard: usize, plain: &P
         let (id, group) = &names.groups(shard, *tenant)[*group];
         let layout = &names.layouts[*layout];
         let layout_content = content.tenant(&names.tenants[*tenant]).layout(layout.id(), layout);
-        let empty = || GroupContent { group: group.clone(), windows: BTreeMap::new() };
-        let windows = &mut layout_content.groups.entry(*id).or_insert_with(empty).windows;
-        windows.insert(WindowEnd(*end_ms), delta(cell));
+        let group_content = layout_content
+            .groups
+            .entry(*id)
+            .or_insert_with(|| GroupContent { group: group.clone(), windows: BTreeMap::new() });
+        group_content.windows.insert(WindowEnd(*end_ms), delta(cell));
     }
     for ((tenant, series, time_ms), bits) in &plain.points {
         let (id, labels) = &names.series(shard, *tenant)[*series];
-        let empty = || SeriesContent { labels: labels.clone(), points: BTreeMap::new() };
         let samples = &mut content.tenant(&names.tenants[*tenant]).samples;
-        let points = &mut samples.entry(*id).or_insert_with(empty).points;
-        points.insert(Timestamp::from_ms(*time_ms), value_from_bits(*bits));
+        let series_content = samples
+            .entry(*id)
+            .or_insert_with(|| SeriesContent { labels: labels.clone(), points: BTreeMap::new() });
+        series_content.points.insert(Timestamp::from_ms(*time_ms), value_from_bits(*bits));
     }
 }
 
@@ -75,11 +78,12 @@ pub(crate) fn exemplars(names: &Names, shard: usize, plain: &Plain) -> Vec<u8> {
 }
 
 pub(crate) fn slowest(exemplars: &Exemplars) -> BTreeMap<i64, Slowest> {
-    let slowest = |exemplar: &Exemplar| {
-        let Exemplar { duration_ns, end, ids } = exemplar;
-        (*duration_ns, end.as_ms(), ids.span[0])
-    };
-    exemplars.iter().map(|(minute, exemplar)| (minute.as_ms(), slowest(exemplar))).collect()
+    exemplars
+        .iter()
+        .map(|(minute, Exemplar { duration_ns, end, ids })| {
+            (minute.as_ms(), (*duration_ns, end.as_ms(), ids.span[0]))
+        })
+        .collect()
 }
 
 /// Converts a shard's content to the oracle's representation. Fails if it has data that no history

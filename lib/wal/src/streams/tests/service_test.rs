@@ -169,9 +169,9 @@ async fn space_is_freed_without_new_operations() {
     let running = Running::start(&disk, SMALL).await;
     let handle = &running.handle;
     handle.append(StreamId(2), Index(0), record(0)).await.unwrap();
-    let long = |n| vec![Bytes::from(vec![n; 500])];
     for n in 0..20 {
-        handle.append(STREAM, Index(n), long(n as u8)).await.unwrap();
+        let long_record = vec![Bytes::from(vec![n as u8; 500])];
+        handle.append(STREAM, Index(n), long_record).await.unwrap();
     }
     let before = handle.reader().usage().bytes;
     disk.fail(Fault::nth(Operation::Read, 0));

@@ -231,8 +231,10 @@ fn bound(text: &str) -> Value {
         ("m", 6e10),
         ("h", 3.6e12),
     ];
-    let in_ns = |(unit, ns): (&str, f64)| Some(text.strip_suffix(unit)?.parse::<f64>().ok()? * ns);
-    match units.into_iter().find_map(in_ns) {
+    let in_ns = units.into_iter().find_map(|(unit, ns): (&str, f64)| {
+        Some(text.strip_suffix(unit)?.parse::<f64>().ok()? * ns)
+    });
+    match in_ns {
         Some(ns) => json!(tributary_model::Duration::ns(ns.round() as u64)),
         None => text.into(),
     }

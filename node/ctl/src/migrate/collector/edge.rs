@@ -150,12 +150,14 @@ impl Conversion {
             }
         }
         policies.extend(usual.map(|percent| (json!({}), percent)));
-        let with_share = |(mut policy, percent): (Value, f64)| {
-            policy["keep"] = format!("{percent}%").into();
-            policy
-        };
-        let sampling =
-            json!({ "policies": policies.into_iter().map(with_share).collect::<Vec<_>>() });
+        let policies: Vec<_> = policies
+            .into_iter()
+            .map(|(mut policy, percent)| {
+                policy["keep"] = format!("{percent}%").into();
+                policy
+            })
+            .collect();
+        let sampling = json!({ "policies": policies });
         if self.tenant["tail_sampling"].is_null() {
             self.tenant["tail_sampling"] = sampling;
         } else if self.tenant["tail_sampling"] != sampling {

@@ -48,8 +48,10 @@ impl<'a> Pipelines<'a> {
 
     /// The components of a pipeline in one role. Connectors are left out.
     pub(super) fn components(&self, pipeline: Pipeline<'a>, role: &str) -> Vec<Component<'a>> {
-        let settings = |name| Some((name, self.config.get(role)?.get(name)?));
-        pipeline.names(role).filter_map(settings).collect()
+        pipeline
+            .names(role)
+            .filter_map(|name| Some((name, self.config.get(role)?.get(name)?)))
+            .collect()
     }
 
     /// The processors that data has passed at the end of a pipeline, also before a `forward`

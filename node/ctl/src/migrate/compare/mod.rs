@@ -164,9 +164,14 @@ impl Comparison {
         let [start, end, step] =
             [start.as_secs(), end.as_secs(), step.as_secs()].map(|seconds| seconds.to_string());
         let query = &[("query", query.into()), ("start", start), ("end", end), ("step", step)];
-        let request =
-            || Request { method: Method::GET, path: "/query_range", query, ..Request::default() };
-        let response = server.ask(request).await?;
+        let response = server
+            .ask(|| Request {
+                method: Method::GET,
+                path: "/query_range",
+                query,
+                ..Request::default()
+            })
+            .await?;
         if let StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND =
             response.status
         {
@@ -221,8 +226,16 @@ struct Histogram {
 
 fn print(results: &[(&Query, &Verdict)], output: Output) {
     if output == Output::Json {
-        let to_json = |(query, verdict): &(&Query, &Verdict)| json!({ "file": query.file, "name": query.name, "query": query.text, "result": verdict.word(), "reason": verdict.reason() });
-        return print_json(&results.iter().map(to_json).collect());
+        let entries = results.iter().map(|(query, verdict)| {
+            json!({
+                "file": query.file,
+                "name": query.name,
+                "query": query.text,
+                "result": verdict.word(),
+                "reason": verdict.reason(),
+            })
+        });
+        return print_json(&entries.collect());
     }
     for (Query { file, name, text }, verdict) in results {
         println!("{:9}  {file}: {}", verdict.word(), printable(name));
@@ -237,9 +250,8 @@ fn print(results: &[(&Query, &Verdict)], output: Output) {
             );
         }
     }
-    let count = |word| results.iter().filter(|(_, verdict)| verdict.word() == word).count();
-    let [equal, explained, different, empty] =
-        ["equal", "explained", "different", "empty"].map(count);
+    let [equal, explained, different, empty] = ["equal", "explained", "different", "empty"]
+        .map(|word| results.iter().filter(|(_, verdict)| verdict.word() == word).count());
     println!(
         "\n{} queries: {equal} equal, {explained} different for a known reason, {different} different, {empty} empty.",
         results.len()

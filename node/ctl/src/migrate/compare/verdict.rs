@@ -212,13 +212,13 @@ mod tests {
     type Series<'a> = (&'a [(&'a str, &'a str)], &'a [f64]);
 
     fn graph(series: &[Series<'_>]) -> Graph {
-        let convert = |(labels, values): &Series<'_>| {
-            (
-                Labels::from_pairs(labels.iter().copied()),
-                (0..).zip(values.iter().copied()).collect(),
-            )
-        };
-        series.iter().map(convert).collect()
+        series
+            .iter()
+            .map(|(labels, values)| {
+                let points = (0..).zip(values.iter().copied()).collect();
+                (Labels::from_pairs(labels.iter().copied()), points)
+            })
+            .collect()
     }
 
     #[test]

@@ -14,7 +14,7 @@ use clap::Parser;
 use mimalloc::MiMalloc;
 use tributary_bench::recording::Encoder;
 use tributary_model::codec::Writer;
-use tributary_model::{Delta, DeltaSet, Family, LayoutContent, NESTED, Tenant, WindowEnd};
+use tributary_model::{DeltaSet, Family, LayoutContent, NESTED, Tenant};
 use tributary_otlp::{Config, GroupTable, Walker, WindowDeltas};
 use tributary_time::{NanoTimestamp, Timestamp};
 use tributary_traffic::spans::{Batch, Shape, requests};
@@ -215,16 +215,6 @@ impl HotPath {
         let tenant_content = &content.tenants[&Tenant::default()];
         let layout_content = &tenant_content.layouts[&self.config.layout.id()];
         let layout = &layout_content.layout;
-        let counted = |(end, delta): (&WindowEnd, &Delta)| {
-            (
-                end.0,
-                tributary_oracle::Delta::from_weighted(
-                    delta.count,
-                    delta.sum,
-                    delta.durations(layout),
-                ),
-            )
-        };
         // The generator's sums do not tell nested spans from others.
         let mut merged = LayoutContent { layout: layout.clone(), groups: Default::default() };
         for counts in
@@ -234,8 +224,15 @@ impl HotPath {
             counts.group.dimensions.remove(NESTED);
             merged.add(counts.group.id(&Tenant::default()), counts);
         }
-        let mut found: Vec<_> =
-            merged.groups.values().flat_map(|group| &group.windows).map(counted).collect();
+        let mut found: Vec<_> = merged
+            .groups
+            .values()
+            .flat_map(|group| &group.windows)
+            .map(|(end, delta)| {
+                let durations = delta.durations(layout);
+                (end.0, tributary_oracle::Delta::from_weighted(delta.count, delta.sum, durations))
+            })
+            .collect();
         let mut expected: Vec<_> =
             batch.tally.deltas().map(|(_, end, delta)| (end.0, delta.clone())).collect();
         let key = |(end, delta): &(i64, tributary_oracle::Delta)| {

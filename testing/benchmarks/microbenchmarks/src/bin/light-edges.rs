@@ -144,7 +144,7 @@ impl Arguments {
 
     fn spans_of(&self, service: usize) -> ResourceSpans {
         let end_ns = NanoTimestamp::from(SystemClock.now()).as_ns();
-        let span = |operation: usize| {
+        let spans = (0..self.operations).map(|operation| {
             let id =
                 xxh3_128_with_seed(&(service * self.operations + operation).to_le_bytes(), end_ns);
             Span {
@@ -156,7 +156,7 @@ impl Arguments {
                 end_time_unix_nano: end_ns,
                 ..Span::default()
             }
-        };
-        service_spans(&format!("service-{service}"), (0..self.operations).map(span))
+        });
+        service_spans(&format!("service-{service}"), spans)
     }
 }

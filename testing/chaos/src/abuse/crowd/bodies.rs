@@ -108,14 +108,11 @@ fn deep() -> Vec<Body> {
             bodies.push(Body::new(&request_with(key, nested(tags)), None));
         }
     }
-    let lists = |levels: usize| {
-        let open = r#"{"arrayValue":{"values":["#;
-        let close = "]}}";
-        format!("{}{}{}", open.repeat(levels), r#"{"intValue":1}"#, close.repeat(levels))
-    };
+    let open = r#"{"arrayValue":{"values":["#.repeat(LEVELS);
+    let close = "]}}".repeat(LEVELS);
+    let lists = format!(r#"{open}{{"intValue":1}}{close}"#);
     let json = format!(
-        r#"{{"resourceSpans":[{{"resource":{{"attributes":[{{"key":"service.name","value":{}}}]}},"scopeSpans":[{{"spans":[{{"name":"{NAME}"}}]}}]}}]}}"#,
-        lists(LEVELS)
+        r#"{{"resourceSpans":[{{"resource":{{"attributes":[{{"key":"service.name","value":{lists}}}]}},"scopeSpans":[{{"spans":[{{"name":"{NAME}"}}]}}]}}]}}"#
     );
     bodies.push(Body::json(json.as_bytes()));
     for (open, close) in [("[", "]"), (r#"{"a":"#, "}")] {

@@ -292,9 +292,11 @@ impl TenantBatch {
     pub(crate) fn has(&self, series_ref: SeriesRef) -> bool {
         match series_ref {
             SeriesRef::Group(id) => {
-                let has =
-                    |layout_batch: &LayoutBatch| layout_batch.groups.binary_search(&id).is_ok();
-                self.exemplars.contains_key(&id) || self.layouts.iter().any(has)
+                self.exemplars.contains_key(&id)
+                    || self
+                        .layouts
+                        .iter()
+                        .any(|layout_batch| layout_batch.groups.binary_search(&id).is_ok())
             }
             SeriesRef::Series(id) => self.samples.get(id).is_some(),
         }

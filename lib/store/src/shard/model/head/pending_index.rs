@@ -77,8 +77,9 @@ impl<'a> IndexEntry<'a> {
         let read = match self.series_ref {
             SeriesRef::Group(_) => Group::read_fields(self.definition, take).map(drop),
             SeriesRef::Series(_) => {
-                let take_label = |name, value| take(Field::Label(name), value);
-                Labels::read(&mut Reader::new(self.definition), take_label)
+                Labels::read(&mut Reader::new(self.definition), |name, value| {
+                    take(Field::Label(name), value);
+                })
             }
         };
         read.expect(CHECKED);

@@ -97,13 +97,13 @@ impl Known {
         data: ListedData<'_>,
         family: Option<Family>,
     ) -> Arc<[Labels]> {
-        let derive = |family: &Option<Family>| match (data, family) {
+        let labels = self.derived.entry(family).or_insert_with_key(|family| match (data, family) {
             (ListedData::SpanMetrics { derived_labels, .. }, Some(family)) => {
                 derived_labels(family)
             }
             _ => Arc::from([Labels::default()]),
-        };
-        self.derived.entry(family).or_insert_with_key(derive).clone()
+        });
+        labels.clone()
     }
 
     /// The names or values that a family's derived labels would add to the listing.

@@ -257,11 +257,11 @@ impl Collector<'_> {
             let run = part.run;
             let unsettled = part.unsettled();
             let mut members = Vec::new();
-            let add = |member| {
+            view.each_member(run, &unsettled, |member| {
                 members.push(member);
                 Ok(())
-            };
-            view.each_member(run, &unsettled, add).await?;
+            })
+            .await?;
             let mut needed = part.add_members(unsettled, members, self);
             needed.retain(|(member, may_be_deleted)| {
                 let is_new = seen.get(&member.id).is_none_or(|was| *was && !may_be_deleted);

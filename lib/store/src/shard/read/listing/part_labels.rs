@@ -21,8 +21,11 @@ pub(super) struct PartLabels<'a> {
 
 impl<'a> PartLabels<'a> {
     pub(super) fn new(directory: &'a Directory, data: ListedData<'_>) -> Self {
-        let labelled = |field: &'a IndexField| Some((data.label_for_field(&field.name)?, field));
-        let mut fields: Vec<_> = directory.fields().iter().filter_map(labelled).collect();
+        let mut fields: Vec<_> = directory
+            .fields()
+            .iter()
+            .filter_map(|field| Some((data.label_for_field(&field.name)?, field)))
+            .collect();
         let mut has_namespaced_jobs = false;
         if data.derives(JOB) {
             has_namespaced_jobs = fields.iter().any(|(label, _)| label == SERVICE_NAMESPACE);

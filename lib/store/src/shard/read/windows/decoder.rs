@@ -131,8 +131,9 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
             let values_after = range.values_after;
             let wanted = Wanted { ranges, values_after, sums: request.sums };
             if request.counters {
-                let take = |_, end, delta: &Delta| sink.add_hidden(end, delta);
-                self.reader.read(hidden, layout, wanted, take)?;
+                self.reader.read(hidden, layout, wanted, |_, end, delta: &Delta| {
+                    sink.add_hidden(end, delta);
+                })?;
             }
             self.reader.read(visible, layout, wanted, sink)?
         };

@@ -72,12 +72,15 @@ impl Draw<'_> {
         let Draw { rng, values, .. } = self;
         let shard = rng.gen_range(0..SHARDS);
         let promise_ms = values.watermark(rng);
-        let batch = |data| PlannedMessage {
-            edge: 0,
-            shard,
-            kind: MessageKind::DeltaBatch { data, promise_ms },
-        };
-        let planned = values.dense_series(rng).into_iter().map(batch).collect();
+        let planned = values
+            .dense_series(rng)
+            .into_iter()
+            .map(|data| PlannedMessage {
+                edge: 0,
+                shard,
+                kind: MessageKind::DeltaBatch { data, promise_ms },
+            })
+            .collect();
         let say = Step::Say { planned, pace: Pace::OneByOne, is_watched: false };
         let steps = [say, Step::Checkpoint, Step::Crash(self.crash())];
         steps.map(|step| Drawn { step, dice: self.rng.r#gen() }).into()

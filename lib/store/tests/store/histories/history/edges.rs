@@ -167,11 +167,10 @@ impl Edge {
                 let mut content = DeltaSet::default();
                 wire::add(&mut content, names, planned.shard, data);
                 wire::add(&mut content, names, (planned.shard + 1) % SHARDS, strays);
-                let sent = |batch: &mut DeltaBatch| {
+                return Some(batch(made + 1, data).spoiled(|batch| {
                     batch.digest = Digest(content.digest());
                     batch.payload = Bytes::from(content.encode());
-                };
-                return Some(batch(made + 1, data).spoiled(sent));
+                }));
             }
             MessageKind::WrongShard { data } => {
                 let other = ShardId(((planned.shard + 1) % SHARDS) as u16);

@@ -160,11 +160,13 @@ impl<'a> Values<'a> {
         let series = rng.gen_range(0..Names::SPOKEN.2);
         let point =
             |back: i64| ((tenant, series, self.clock_ms - back), ((back % 7) as f64).to_bits());
-        let batch = |first| Plain {
-            points: (first..first + 25_000).map(point).collect(),
-            ..Plain::default()
-        };
-        (0..1_000_000).step_by(25_000).map(batch).collect()
+        (0..1_000_000)
+            .step_by(25_000)
+            .map(|first| Plain {
+                points: (first..first + 25_000).map(point).collect(),
+                ..Plain::default()
+            })
+            .collect()
     }
 
     /// Draws exemplars, some of them late. There are few durations, so that ties occur.

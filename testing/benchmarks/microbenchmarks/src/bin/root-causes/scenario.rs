@@ -66,21 +66,24 @@ impl RecordedTarget {
             self.steps.partition_point(|step| START + step[0] as i64 * STEP < time)
         };
         let steps = &self.steps[index(start)..index(start + range)];
-        let totals = |step: &[f64; 7]| {
-            let [_, requests, failures, sum_ms, squares, logarithms, squared_logarithms] = *step;
-            Totals {
-                duration_ms: 0.0,
-                requests,
-                failures,
-                seen: requests,
-                seen_failures: failures,
-                sum_ms,
-                squares,
-                logarithms,
-                squared_logarithms,
-            }
-        };
-        steps.iter().map(totals).sum()
+        steps
+            .iter()
+            .map(|step| {
+                let [_, requests, failures, sum_ms, squares, logarithms, squared_logarithms] =
+                    *step;
+                Totals {
+                    duration_ms: 0.0,
+                    requests,
+                    failures,
+                    seen: requests,
+                    seen_failures: failures,
+                    sum_ms,
+                    squares,
+                    logarithms,
+                    squared_logarithms,
+                }
+            })
+            .sum()
     }
 }
 
