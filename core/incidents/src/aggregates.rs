@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use tributary_model::{Family, PEER, PEER_KIND, PeerKind, SpanKind};
 use tributary_query::source::SourceError;
 use tributary_query::{Callees, HistogramSeries, Node, Steps};
-use tributary_store::MatchOp;
+use tributary_selection::MatchOp;
 use tributary_time::{Millis, Timestamp};
 
 use crate::causes::{Cause, Question};

@@ -2,7 +2,7 @@
 
 use tributary_model::Family;
 use tributary_query::source::SourceError;
-use tributary_store::MatchOp;
+use tributary_selection::MatchOp;
 use tributary_time::Millis;
 
 use crate::reader::{Reader, Scope, by};

@@ -8,7 +8,7 @@ use tributary_model::{Family, PEER, PEER_KIND, PeerKind};
 use tributary_query::source::SourceError;
 use tributary_query::{Callees, HistogramSeries, HistogramSum, Node};
 use tributary_runtime::off_runtime;
-use tributary_store::MatchOp;
+use tributary_selection::MatchOp;
 use tributary_time::{Millis, Timestamp};
 use ts_rs::TS;
 

@@ -8,7 +8,7 @@ use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SourceError, SpanSource,
 };
 use tributary_query::{FineHistogram, HistogramSeries, Steps};
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 use crate::subject::{ENVIRONMENTS, REGION, Slice};

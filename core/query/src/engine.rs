@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use tracing::debug_span;
 use tributary_model::Tenant;
 use tributary_runtime::{Permit, Share};
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::{Millis, Timestamp};
 
 use crate::annotations::Annotations;

@@ -7,7 +7,7 @@ use std::fmt;
 
 use thiserror::Error;
 use tributary_model::LimitExceeded;
-use tributary_store::InvalidRegex;
+use tributary_selection::InvalidRegex;
 
 use crate::memory::MemoryDenied;
 

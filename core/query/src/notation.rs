@@ -1,7 +1,7 @@
 //! The notation of series in the tests of Prometheus and of `promtool`.
 
 use tributary_model::{Labels, NativeHistogram, SampleValue};
-use tributary_store::MatchOp;
+use tributary_selection::MatchOp;
 
 use crate::parse::parse_selector;
 

@@ -5,7 +5,8 @@
 //! engine finishes each part from the [`Stage`] at which it is.
 
 use tributary_model::{Labels, Tenant};
-use tributary_store::{Matcher, RetentionCutoffs};
+use tributary_selection::Matcher;
+use tributary_store::RetentionCutoffs;
 use tributary_time::{Millis, Timestamp};
 
 use crate::fine::{HistogramSeries, Statistic};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use tributary_model::{Labels, METRIC_NAME, Tenant};
-use tributary_store::{Listing, ListingSubject, Matcher};
+use tributary_selection::{Listing, ListingSubject, Matcher};
 use tributary_time::Timestamp;
 
 use crate::source::{

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use tributary_model::{Exemplar, Labels, METRIC_NAME, Point, SampleExemplar, SampleValue, Tenant};
-use tributary_store::{Listing, ListingSubject, Matcher};
+use tributary_selection::{Listing, ListingSubject, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 pub use crate::error::SourceError;

@@ -21,7 +21,7 @@ use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::span_series::SpanSeries;
 use tributary_runtime::Shutdown;
 use tributary_runtime::testing::ManualClock;
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 use crate::support::start;

@@ -6,10 +6,10 @@ use thiserror::Error;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{GroupId, Naming, SeriesId, Tenant};
 use tributary_proto::ProposeError;
+use tributary_selection::Matcher;
 use tributary_time::Timestamp;
 
 use crate::family::read_time;
-use crate::matcher::Matcher;
 
 /// The id of a delete, chosen by the client. It makes the delete idempotent: a repeated request
 /// with the same id deletes nothing more.

@@ -1,8 +1,8 @@
 //! The matchers of a search for groups, prepared once for all shards.
 
 use tributary_model::{Family, METRIC_NAME, Naming};
+use tributary_selection::{MatchOp, Matcher};
 
-use crate::matcher::{MatchOp, Matcher};
 use crate::metric_selector::MetricSelector;
 
 /// The maximum number of services in a matcher that is derived from one on `job`. A longer list

@@ -18,9 +18,7 @@ pub mod export;
 mod family;
 mod group_selector;
 mod index;
-mod listing;
 mod log_position;
-mod matcher;
 mod metric_selector;
 mod metrics;
 mod number;
@@ -38,17 +36,14 @@ pub use expire_series::ExpireSeries;
 pub use family::blocks::WindowCounts;
 pub use family::{RetentionCutoffs, Tier, date};
 pub use group_selector::GroupSelector;
-pub use listing::{Listing, ListingSubject};
 pub use log_position::{EntryId, Leader, LogPosition};
-pub use matcher::{InvalidRegex, MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};
 pub use metric_selector::MetricSelector;
 pub use metrics::StoreMetrics;
 pub use scrub::{Progress, ScrubHandle, Scrubber};
 pub use shard::{
     Cardinality, CommandResponse, Completeness, Consensus, DeltaColumns, EntryContent, FieldValues,
-    GroupHistory, LayoutHistory, LogEntry, Members, Precision, Projection, ReadBudget,
-    ReadCounters, ReadCounts, Replica, ReplicaState, ShardFailure, View, WindowRequest,
-    WindowVisitor,
+    GroupHistory, LayoutHistory, LogEntry, Members, Precision, Projection, ReadBudget, Replica,
+    ReplicaState, ShardFailure, View, WindowRequest, WindowVisitor,
 };
 pub use shard::{
     DayBytes, DerivedLabels, LATE_BATCH, ListedData, ListingRequest, NameFilter, TenantContent,

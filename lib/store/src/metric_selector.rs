@@ -1,8 +1,7 @@
 //! The metrics of groups that the matchers on `__name__` select.
 
 use tributary_model::{Family, METRIC_NAME, Metric, Naming};
-
-use crate::matcher::{MatchOp, Matcher, ValuePrefix};
+use tributary_selection::{MatchOp, Matcher, ValuePrefix};
 
 /// Decides which span metrics the matchers on `__name__` select, for each metric family.
 #[derive(Clone)]

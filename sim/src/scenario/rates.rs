@@ -2,7 +2,8 @@
 
 use tributary_model::{Naming, Tenant};
 use tributary_oracle::Series;
-use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, StoreHandle, TimeRange};
+use tributary_selection::{MatchOp, Matcher};
+use tributary_store::{DeleteId, DeleteRequest, StoreHandle, TimeRange};
 use tributary_time::{Millis, Timestamp};
 
 use super::world::World;

@@ -10,7 +10,8 @@ use tributary_core::CoreHandle;
 use tributary_model::{Naming, Signal, Tenant};
 use tributary_query::{Engine, Params, Steps, Value};
 use tributary_receivers::{Consumer, ExportRequest};
-use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, TimeRange};
+use tributary_selection::{MatchOp, Matcher};
+use tributary_store::{DeleteId, DeleteRequest, TimeRange};
 use tributary_time::{Millis, Timestamp};
 
 use super::steps::until;

@@ -7,7 +7,7 @@ use tributary_model::{METRIC_NAME, Tenant};
 use tributary_query::report::QueryDescription;
 use tributary_query::span_series::WithOldSeries;
 use tributary_query::{Error as QueryError, parse_selector};
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::{Millis, Timestamp};
 
 use super::regions::{complete_to, own_regions};

@@ -6,7 +6,7 @@ use axum::response::Response;
 use serde::Serialize;
 use tributary_model::METRIC_NAME;
 use tributary_query::source::{LabelsRequest, MAX_HOLD, Selection, SourceError};
-use tributary_store::{ListingSubject, MatchOp, Matcher};
+use tributary_selection::{ListingSubject, MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 use ts_rs::TS;
 

@@ -19,7 +19,8 @@ use tributary_proto::ProposeError;
 use tributary_query::report::TARGET;
 use tributary_query::span_series::whole_groups;
 use tributary_raft::AuditScope;
-use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, TimeRange};
+use tributary_selection::{MatchOp, Matcher};
+use tributary_store::{DeleteId, DeleteRequest, TimeRange};
 use tributary_time::{Millis, Timestamp};
 
 use super::discover::selectors;

@@ -12,7 +12,7 @@ use axum::response::Response;
 use tributary_query::json::Metric;
 use tributary_query::parse_selectors;
 use tributary_query::source::{LabelsRequest, Selection};
-use tributary_store::{Listing, ListingSubject, Matcher};
+use tributary_selection::{Listing, ListingSubject, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 use super::label_name::label_name;

@@ -9,7 +9,7 @@ use axum::response::Response;
 use serde::Serialize;
 use tributary_model::{METRIC_NAME, Metadata, Naming};
 use tributary_query::source::{LabelsRequest, ListedLabels, Selection};
-use tributary_store::{ListingSubject, MatchOp, Matcher};
+use tributary_selection::{ListingSubject, MatchOp, Matcher};
 use tributary_time::Millis;
 
 use crate::request::envelope::success;

@@ -5,7 +5,7 @@ use axum::response::Response;
 use tributary_model::{Labels, rfc3339};
 use tributary_query::json::Seconds;
 use tributary_rules::{Alert, GroupStatus, Rule, RuleState};
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::discover::selectors;

@@ -23,10 +23,10 @@ use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
 use tributary_runtime::off_runtime;
+use tributary_selection::{MatchOp, Matcher};
 use tributary_span_names::{
     NamesInUse, Proposal, ServiceTemplates, TemplateChanges, TemplateState, propose,
 };
-use tributary_store::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 use super::free_bytes;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use tributary_model::{Labels, PeerKind};
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::Timestamp;
 use ts_rs::TS;
 

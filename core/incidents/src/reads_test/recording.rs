@@ -11,7 +11,7 @@ use tributary_query::source::{
     SpanSource,
 };
 use tributary_query::span_series::SpanSeries;
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 
 /// Stands for a read that found data, and neither selects nor groups by service.
 pub(super) const ALL: &str = "all services";

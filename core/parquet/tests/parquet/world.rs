@@ -17,9 +17,9 @@ use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
 use tributary_runtime::testing::ManualClock;
+use tributary_selection::{MatchOp, Matcher};
 use tributary_store::{
-    DeleteId, DeleteRequest, MatchOp, Matcher, RetentionCutoffs, SetRetention, StoreHandle,
-    TimeRange,
+    DeleteId, DeleteRequest, RetentionCutoffs, SetRetention, StoreHandle, TimeRange,
 };
 use tributary_time::{Millis, Timestamp};
 

@@ -195,7 +195,7 @@ impl Callees {
 #[cfg(test)]
 mod tests {
     use tributary_model::{Exemplar, SpanIds};
-    use tributary_store::{MatchOp, Matcher};
+    use tributary_selection::{MatchOp, Matcher};
 
     use super::*;
 

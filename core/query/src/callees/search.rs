@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use tributary_model::{Family, METRIC_NAME, Metric, Naming, PEER, PEER_KIND, Tenant};
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 use super::Callees;

@@ -11,7 +11,7 @@ mod bias;
 use std::collections::BTreeSet;
 
 use tributary_model::{Labels, METRIC_NAME};
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::{Millis, Timestamp};
 
 use self::bias::Bias;

@@ -197,7 +197,7 @@ fn has_flags_of_rust(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use tributary_store::{MatchOp, Matcher};
+    use tributary_selection::{MatchOp, Matcher};
 
     use super::*;
 

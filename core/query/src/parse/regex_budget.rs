@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use regex_syntax::ast::parse::Parser;
 use regex_syntax::ast::{Ast, ClassSetBinaryOp, ClassSetItem, Flag, Flags, Visitor, visit};
 use tributary_model::Limit;
-use tributary_store::{MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};
+use tributary_selection::{MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};
 
 use super::go_regex::from_go;
 use crate::error::Error;

@@ -3,7 +3,7 @@
 use promql_parser::label::{MatchOp as ParsedOp, Matchers};
 use promql_parser::parser::{Expr, VectorSelector};
 use tributary_model::{Limit, METRIC_NAME};
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 
 use super::guard;
 use super::regex_budget::RegexBudget;

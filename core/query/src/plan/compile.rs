@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use promql_parser::parser::{AtModifier, Call, Expr, MatrixSelector, Offset, token};
 use tributary_model::{Labels, METRIC_NAME};
-use tributary_store::MatchOp;
+use tributary_selection::MatchOp;
 use tributary_time::{Millis, Timestamp};
 
 use super::op::{Op, ScalarFunction};

@@ -9,7 +9,7 @@
 //! * `rules` rewrite the plan, mostly by moving operations into its scans.
 //! * `text` writes it.
 
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::Timestamp;
 
 use crate::error::Error;

@@ -4,7 +4,7 @@ use regex_automata::meta::Regex;
 use regex_automata::util::captures::Captures;
 use regex_automata::util::interpolate;
 use tributary_model::{Labels, Limit, LimitExceeded};
-use tributary_store::REGEX_SIZE_LIMIT_BYTES;
+use tributary_selection::REGEX_SIZE_LIMIT_BYTES;
 
 use crate::error::Error;
 use crate::parse::from_go;

@@ -1,7 +1,7 @@
 //! A scan: the step of a plan that reads a selector or a subquery.
 
 use tributary_model::Tenant;
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::{Millis, Timestamp};
 
 use super::{Plan, RangeFunction};

@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
 use tributary_model::{Duration, METRIC_NAME};
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::Millis;
 use ts_rs::TS;
 

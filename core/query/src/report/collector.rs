@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::field::{Field, Visit};
 use tributary_proto::query as proto;
-use tributary_store::ReadCounters;
+use tributary_selection::ReadCounters;
 
 use super::phase::PhaseTimes;
 use super::{CoreReport, Counts, Phase, QueryReport, ReadReport, abbreviated, seconds};

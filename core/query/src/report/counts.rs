@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 use tributary_proto::query as proto;
-use tributary_store::ReadCounts;
+use tributary_selection::ReadCounts;
 use ts_rs::TS;
 
 /// The amount of data that was read, on all cores together.

@@ -9,7 +9,7 @@ use tracing::Span;
 use tracing_subscriber::Registry;
 use tracing_subscriber::registry::{LookupSpan, SpanRef};
 use tributary_proto::query as proto;
-use tributary_store::ReadCounters;
+use tributary_selection::ReadCounters;
 
 use super::QueryReport;
 use super::collector::Collector;

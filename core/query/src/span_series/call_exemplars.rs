@@ -15,7 +15,8 @@ use tributary_model::{
     Exemplar, Exemplars, Family, Group, GroupId, Labels, METRIC_NAME, Metric, Naming, PEER,
     PEER_KIND,
 };
-use tributary_store::{GroupSelector, MatchOp, Matcher, TimeRange, View};
+use tributary_selection::{MatchOp, Matcher};
+use tributary_store::{GroupSelector, TimeRange, View};
 use tributary_time::{Millis, Timestamp};
 
 use super::nodes::Wanted;

@@ -1,7 +1,7 @@
 //! Plain selectors of OTLP's exponential histograms with delta temporality.
 
 use tributary_model::{Amount, HistogramPart, NativeHistogram, SPAN_WEIGHT};
-use tributary_store::ReadCounters;
+use tributary_selection::ReadCounters;
 use tributary_time::{Millis, Timestamp};
 
 use super::*;

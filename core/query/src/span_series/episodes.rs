@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tributary_model::{Family, Labels, METRIC_NAME, Metric, SampleValue, Tenant};
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 use super::SpanSeries;

@@ -11,7 +11,8 @@ use futures::future::{try_join, try_join_all};
 use tokio::task::consume_budget;
 use tributary_model::{Field, METRIC_NAME, Naming, NativeHistogram, Tenant};
 use tributary_proto::link::Levels;
-use tributary_store::{MatchOp, Matcher, View};
+use tributary_selection::{MatchOp, Matcher};
+use tributary_store::View;
 
 use super::nodes::{OpenShards, Wanted, with_retries};
 use super::reading::ReadRequest;

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use futures::future::{try_join, try_join_all};
 use tributary_model::{Exemplar, Exemplars, Family, GroupId, Labels, Metric, SampleExemplar};
-use tributary_store::{GroupSelector, MatchOp, Matcher, TimeRange, View};
+use tributary_selection::{MatchOp, Matcher};
+use tributary_store::{GroupSelector, TimeRange, View};
 use tributary_time::{Millis, Timestamp};
 
 use super::nodes::Wanted;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tributary_model::{Feed, FeedKind, LabelValues, METRIC_NAME, Naming, Tenant};
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 
 use super::requested_series::RequestedSeries;
 

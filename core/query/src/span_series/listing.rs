@@ -6,9 +6,8 @@ use std::sync::LazyLock;
 use futures::future::try_join;
 use tributary_model::codec::Writer;
 use tributary_model::{Family, Labels, METRIC_NAME, Metadata, NativeHistogram, SampleExemplar};
-use tributary_store::{
-    ListedData, Listing, ListingRequest, ListingSubject, MatchOp, Matcher, TimeRange, View, list,
-};
+use tributary_selection::{Listing, ListingSubject, MatchOp, Matcher};
+use tributary_store::{ListedData, ListingRequest, TimeRange, View, list};
 
 use super::nodes::Wanted;
 use super::reading::{ReadRequest, Reading};

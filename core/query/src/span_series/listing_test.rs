@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tributary_model::{
     Metadata, NativeHistogram, PEER, SampleExemplar, SeriesContent, SeriesId, SpanKind,
 };
-use tributary_store::{Listing, ReadCounters, ReadCounts};
+use tributary_selection::{Listing, ReadCounters, ReadCounts};
 use tributary_time::{Millis, Timestamp};
 
 use super::delta_histograms::export;

@@ -73,7 +73,8 @@ use tributary_model::{Cutover, Feed, METRIC_NAME, MetricViews, Naming, Tenant};
 use tributary_proto::link::Levels;
 use tributary_proto::{EdgeId, OtherNodes};
 use tributary_runtime::Clock;
-use tributary_store::{ListingSubject, Matcher, ReadBudget, ShardFailure, StoreHandle, View};
+use tributary_selection::{ListingSubject, Matcher};
+use tributary_store::{ReadBudget, ShardFailure, StoreHandle, View};
 use tributary_time::Timestamp;
 
 use self::cost::Cost;

@@ -2,7 +2,8 @@
 //! these are derived.
 
 use tributary_model::{Family, GRID_NS, Labels, METRIC_NAME, Metadata, Metric, Naming};
-use tributary_store::{MatchOp, Matcher, MetricSelector, Projection};
+use tributary_selection::{MatchOp, Matcher};
+use tributary_store::{MetricSelector, Projection};
 
 use super::reading::Reading;
 

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::{Family, Labels, METRIC_NAME, Metric, PEER, PEER_KIND, PeerKind, StatusCode};
-use tributary_store::{ListingSubject, MatchOp, Matcher};
+use tributary_selection::{ListingSubject, MatchOp, Matcher};
 use tributary_time::Millis;
 
 use super::SpanSeries;

@@ -15,10 +15,8 @@ use tributary_proto::{
 use tributary_raft::ReplicatedStore;
 use tributary_runtime::Shutdown;
 use tributary_runtime::testing::ManualClock;
-use tributary_store::{
-    DeleteId, DeleteRequest, ListingSubject, MatchOp, Matcher, RetentionCutoffs, SetRetention,
-    TimeRange,
-};
+use tributary_selection::{ListingSubject, MatchOp, Matcher};
+use tributary_store::{DeleteId, DeleteRequest, RetentionCutoffs, SetRetention, TimeRange};
 use tributary_time::{Millis, Timestamp};
 
 use super::*;

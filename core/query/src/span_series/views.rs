@@ -2,7 +2,8 @@
 //! this module works with one [`Naming`], and does not know of the others.
 
 use tributary_model::{Cutover, Family, JOB, METRIC_NAME, MetricViews, Naming, Tenant};
-use tributary_store::{Matcher, MetricSelector};
+use tributary_selection::Matcher;
+use tributary_store::MetricSelector;
 
 use super::sums::exact_name;
 use super::{Options, SpanSeries};

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tributary_model::Labels;
 use tributary_query::source::{Selection, Series, SeriesSet, SeriesSource, SourceError};
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::Timestamp;
 
 #[derive(Default)]

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tributary_model::{METRIC_NAME, MetricNames, Tenant};
 use tributary_query::span_series::{Views, selects_span_metrics};
 use tributary_runtime::off_runtime;
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 
 use super::SLO_FILE;
 use super::document::{Key, Kind};

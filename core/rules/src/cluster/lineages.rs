@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tributary_model::{Feed, FeedKind, METRIC_NAME, Tenant};
 use tributary_query::span_series::{FedSeries, Views};
 use tributary_query::{Lineage, Source};
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::Millis;
 
 use super::incidents::INCIDENTS;

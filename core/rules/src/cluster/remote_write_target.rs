@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tributary_model::{Labels, Tenant};
 use tributary_prometheus::Version;
 use tributary_runtime::Outcome;
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::Timestamp;
 
 /// A server that gets some of a tenant's series.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use tributary_model::{Labels, METRIC_NAME};
 use tributary_query::ParsedQuery;
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::{Millis, Timestamp};
 
 pub(crate) use self::file::is_plain_file;

@@ -9,7 +9,7 @@ use tributary_query::MemoryCheck;
 use tributary_query::source::{
     ScanRequest, ScanResult, Selection, Series, SeriesSet, SeriesSource, SourceError,
 };
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 pub(crate) type Points = BTreeMap<Timestamp, SampleValue>;

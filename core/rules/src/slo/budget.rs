@@ -7,7 +7,7 @@ use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SourceError, SpanSource,
 };
 use tributary_query::{FineHistogram, FineHistograms, HistogramSum, Steps};
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 use super::{FAILED, Objective, Objectives, nanoseconds};

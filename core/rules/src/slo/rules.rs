@@ -8,7 +8,7 @@ use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction,
 };
 use tributary_query::span_series::SpanSeries;
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 use super::{FAILED, Objective, Objectives, ServiceTargets, nanoseconds};

@@ -9,7 +9,7 @@ use tributary_query::source::{
 };
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Statistic, Steps};
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 use super::USUAL_WITHIN;

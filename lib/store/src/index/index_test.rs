@@ -6,10 +6,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use tributary_model::codec::hex;
+use tributary_selection::{MatchOp, Matcher};
 
 use super::*;
 use crate::family::Damaged;
-use crate::{MatchOp, Matcher};
 
 type TestSeries = BTreeMap<u128, BTreeMap<&'static str, String>>;
 

@@ -4,6 +4,7 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use roaring::RoaringBitmap;
+use tributary_selection::{Matcher, ValuePrefix};
 
 use super::directory::{Directory, Field};
 use super::members::{MEMBERS_PER_ROW, Member, MemberRow};
@@ -11,7 +12,6 @@ use super::row;
 use super::term::TermRange;
 use super::term_rows::{MAX_TERMS, TermRow};
 use crate::family::Damaged;
-use crate::matcher::{Matcher, ValuePrefix};
 
 /// A matcher, and the test for fields that may carry its label.
 #[derive(Clone, Copy)]

@@ -1,9 +1,9 @@
 //! Keys of terms: the field, a byte that never occurs in UTF-8, the value.
 
 use tributary_model::codec::DecodeError;
+use tributary_selection::ValuePrefix;
 
 use crate::family::after_prefix;
-use crate::matcher::ValuePrefix;
 
 const FIELD_TERMINATOR: u8 = 0xff;
 

@@ -4,13 +4,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use roaring::RoaringBitmap;
+use tributary_selection::ValuePrefix;
 
 use super::directory::Directory;
 use super::row;
 use super::term::{self, TermRange};
 use super::term_rows::TermRow;
 use crate::family::{Damaged, after_prefix};
-use crate::matcher::ValuePrefix;
 
 /// A range of the terms of one field, and the rows that may contain it.
 pub(crate) struct TermScan {

@@ -50,7 +50,6 @@ pub use apply::log_entry::{CommandResponse, EntryContent, LogEntry};
 pub use model::contents::{LATE_BATCH, NameFilter, TenantContent};
 pub(crate) use model::options::ShardOptions;
 pub use model::producers::Completeness;
-pub use model::read_counters::{ReadCounters, ReadCounts};
 pub(crate) use model::scrub_page::{ScrubCursor, ScrubPage};
 pub use model::view::{ReadBudget, View};
 pub use read::cardinality::{Cardinality, FieldValues, Members};

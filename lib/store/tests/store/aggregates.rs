@@ -9,10 +9,11 @@ use tributary_model::{
     Tenant, WindowEnd,
 };
 use tributary_proto::{Ack, ShardId};
-use tributary_store::MatchOp::{Equal, NotEqual, Regex};
+use tributary_selection::MatchOp::{Equal, NotEqual, Regex};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_store::{
-    DeleteId, DeleteRequest, GroupSelector, MatchOp, Matcher, Options, RetentionCutoffs,
-    SetRetention, TimeRange, View,
+    DeleteId, DeleteRequest, GroupSelector, Options, RetentionCutoffs, SetRetention, TimeRange,
+    View,
 };
 use tributary_time::Timestamp;
 

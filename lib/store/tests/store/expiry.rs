@@ -8,9 +8,9 @@ use tributary_model::{
     SeriesContent, SeriesId, Tenant, WindowEnd,
 };
 use tributary_proto::{Ack, BootId, EdgeId, ProducerId, ProducerMessage, Seq, ShardId};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_store::{
-    DeleteId, DeleteRequest, MatchOp, Matcher, Options, RetentionCutoffs, SetRetention,
-    ShardCommand, TimeRange,
+    DeleteId, DeleteRequest, Options, RetentionCutoffs, SetRetention, ShardCommand, TimeRange,
 };
 use tributary_time::{Millis, Timestamp};
 

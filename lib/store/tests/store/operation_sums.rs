@@ -8,9 +8,10 @@ use tributary_model::{
     Delta, DeltaSet, Group, GroupContent, Labels, Layout, Naming, Tenant, WindowEnd,
 };
 use tributary_proto::{Ack, ShardId};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_store::{
-    DeleteId, DeleteRequest, GroupSelector, MatchOp, Matcher, Options, Precision, RetentionCutoffs,
-    SetRetention, TimeRange, WindowRequest, WindowVisitor,
+    DeleteId, DeleteRequest, GroupSelector, Options, Precision, RetentionCutoffs, SetRetention,
+    TimeRange, WindowRequest, WindowVisitor,
 };
 use tributary_time::{Millis, Timestamp};
 

@@ -14,9 +14,10 @@ use tributary_model::{
     Delta, DeltaSet, Family, Group, GroupContent, GroupId, Layout, Naming, Tenant, WindowEnd,
 };
 use tributary_proto::{Ack, ShardId};
+use tributary_selection::{MatchOp, Matcher, ReadCounters, ReadCounts};
 use tributary_store::{
-    CounterSum, DeleteId, DeleteRequest, MatchOp, Matcher, Options, ReadCounters, ReadCounts,
-    RetentionCutoffs, SetRetention, TimeRange, View, WindowRequest, WindowVisitor,
+    CounterSum, DeleteId, DeleteRequest, Options, RetentionCutoffs, SetRetention, TimeRange, View,
+    WindowRequest, WindowVisitor,
 };
 use tributary_time::{Millis, Timestamp};
 

@@ -10,7 +10,7 @@ use tributary_http_client::{Request, Response};
 use tributary_model::{Labels, METRIC_NAME, keep_first_values, rfc3339};
 use tributary_prometheus::{SeriesPoints, remote_read};
 use tributary_query::written_matchers;
-use tributary_store::MatchOp;
+use tributary_selection::MatchOp;
 use tributary_time::{Millis, Timestamp};
 
 use super::ImportArgs;

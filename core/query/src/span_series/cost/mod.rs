@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use tributary_model::{
     CostMetric, Field, Labels, METRIC_NAME, Metric, ModelLabel, PriceList, Prices, TokenKind,
 };
-use tributary_store::{Listing, ListingSubject, MatchOp, Matcher};
+use tributary_selection::{Listing, ListingSubject, MatchOp, Matcher};
 use tributary_time::Timestamp;
 
 use super::SpanSeries;

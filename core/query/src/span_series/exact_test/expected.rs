@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tributary_model::{Labels, METRIC_NAME, Naming};
 use tributary_oracle::{BOUNDS_MS, Covered, quantile_bounds_ns};
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::Timestamp;
 
 use super::history::Outcome;

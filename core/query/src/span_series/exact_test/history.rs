@@ -12,7 +12,8 @@ use tributary_model::{
     Delta, Family, Group, Labels, Layout, Naming, SpanKind, StatusCode, WindowEnd,
 };
 use tributary_oracle::{Counter, Timeline};
-use tributary_store::{Matcher, RetentionCutoffs};
+use tributary_selection::Matcher;
+use tributary_store::RetentionCutoffs;
 use tributary_time::{Millis, Timestamp};
 
 use super::{DAY_S, HOUR_S, World, deltas, merged, time_at, time_range};

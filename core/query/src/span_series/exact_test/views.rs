@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use tributary_model::{Cutover, Group, Labels, MetricNames, MetricViews, Tenant};
-use tributary_store::{DeleteId, DeleteRequest, ListingSubject};
+use tributary_selection::ListingSubject;
+use tributary_store::{DeleteId, DeleteRequest};
 
 use super::{
     HalfElsewhere, World, ask, group, matrix, merged, spans, steps, time_at, time_range, values,

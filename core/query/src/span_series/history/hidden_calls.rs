@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tributary_model::{Metric, MetricViews, Tenant};
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::{Millis, Timestamp};
 
 use super::increases::Counters;

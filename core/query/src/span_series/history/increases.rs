@@ -1,7 +1,7 @@
 //! The increases of stored counters, which the shards compute where they can.
 
 use tributary_model::{Labels, Tenant};
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::Millis;
 
 use super::name_matcher;

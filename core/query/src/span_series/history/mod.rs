@@ -25,7 +25,8 @@ mod span_source;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::{Cutover, Family, METRIC_NAME, Metric, MetricViews, NESTED, Naming};
-use tributary_store::{MatchOp, Matcher, MetricSelector};
+use tributary_selection::{MatchOp, Matcher};
+use tributary_store::MetricSelector;
 use tributary_time::{Millis, Timestamp};
 
 use self::cutovers::FirstSpans;

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tributary_model::{
     Family, JOB, Labels, METRIC_NAME, Metric, MetricViews, NESTED, Naming, SpanKind, Tenant,
 };
-use tributary_store::{ListingSubject, MatchOp, Matcher};
+use tributary_selection::{ListingSubject, MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 use super::recent::Recent;

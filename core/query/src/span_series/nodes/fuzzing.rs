@@ -4,7 +4,7 @@ use futures::FutureExt;
 use prost::Message;
 use tributary_model::{Labels, Naming, Tenant};
 use tributary_proto::query::{self as proto, answer};
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 use super::samples::{read_aggregates, write_aggregates};

@@ -3,7 +3,8 @@
 use tributary_model::codec::DecodeError::Bad;
 use tributary_proto::query::labels_request::Subject;
 use tributary_proto::query::{self as proto, answer, request};
-use tributary_store::{Listing, ListingSubject, View};
+use tributary_selection::{Listing, ListingSubject};
+use tributary_store::View;
 
 use super::NodePart;
 use super::answers::{AnswerError, WRONG_KIND, read_label_sets, write_label_sets};

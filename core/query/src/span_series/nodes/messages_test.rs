@@ -5,7 +5,7 @@ use tributary_model::{
     Exemplar, Labels, Naming, NativeHistogram, SampleExemplar, SampleValue, SpanIds,
 };
 use tributary_proto::{BootId, EdgeId, ProducerId};
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
 use super::answers::*;

@@ -7,7 +7,8 @@ use tributary_proto::EdgeId;
 use tributary_proto::query as proto;
 use tributary_proto::query::sums_request::{self, Function};
 use tributary_proto::query::{aggregation, matcher};
-use tributary_store::{MatchOp, Matcher, RetentionCutoffs, TimeRange};
+use tributary_selection::{MatchOp, Matcher};
+use tributary_store::{RetentionCutoffs, TimeRange};
 use tributary_time::{Millis, Timestamp};
 
 use crate::source::{

@@ -27,7 +27,8 @@ use bytes::Bytes;
 use futures::future::try_join;
 use tracing::{Instrument, debug_span};
 use tributary_model::Labels;
-use tributary_store::{Matcher, View};
+use tributary_selection::Matcher;
+use tributary_store::View;
 
 use self::job::Job;
 #[cfg(feature = "fuzzing")]

@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use futures::future::try_join_all;
 use tributary_model::{Family, GroupId, Labels, METRIC_NAME, NativeHistogram};
-use tributary_store::{EncodedGroups, GroupSelector, MatchOp, Matcher, Precision, TimeRange, View};
+use tributary_selection::{MatchOp, Matcher};
+use tributary_store::{EncodedGroups, GroupSelector, Precision, TimeRange, View};
 use tributary_time::{Millis, Timestamp};
 
 use super::deleted::Periods;

@@ -34,7 +34,7 @@ mod top_k;
 mod units;
 
 use tributary_model::{Family, METRIC_NAME, Metric, Naming};
-use tributary_store::{MatchOp, Matcher};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::Millis;
 
 pub(super) use self::adder::Findings;

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
 use tributary_model::{CHURNING_LABELS, Family, Field, METRIC_NAME, Naming};
-use tributary_store::{Matcher, TimeRange, View};
+use tributary_selection::Matcher;
+use tributary_store::{TimeRange, View};
 
 use super::reason::NeedsLabelSets;
 use super::request::SumsRequest;

@@ -2,7 +2,8 @@
 //! compute their parts alike.
 
 use tributary_model::{Family, METRIC_NAME, Metric};
-use tributary_store::{MatchOp, RetentionCutoffs};
+use tributary_selection::MatchOp;
+use tributary_store::RetentionCutoffs;
 use tributary_time::{Millis, Timestamp};
 
 use super::deleted::DeletedServices;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::sync::OnceCell;
 use tributary_model::{Family, Labels, METRIC_NAME, Metric};
 use tributary_proto::link::Levels;
-use tributary_store::Matcher;
+use tributary_selection::Matcher;
 use tributary_time::Millis;
 
 use super::output_sums::OutputSums;

@@ -7,7 +7,8 @@ use tokio::time::sleep;
 use tributary_model::{Labels, METRIC_NAME, SeriesId};
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::{Error, Steps, Value};
-use tributary_store::{MatchOp, Matcher, TimeRange};
+use tributary_selection::{MatchOp, Matcher};
+use tributary_store::TimeRange;
 use tributary_time::{Millis, Timestamp};
 
 use super::failure::Failure;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tributary_disk::{ColumnFamilyId, DiskError, ErrorKind, KeyValue, Snapshot};
 use tributary_model::codec::hex;
+use tributary_selection::ReadCounts;
 
 use crate::family::{self, Damaged, after_prefix};
 use crate::run::{Chunk, Slice};
-use crate::shard::model::read_counters::ReadCounts;
 
 /// The maximum number of chunks that one page of [`EntryReader::pages`] may load.
 const PAGE_CHUNKS: usize = 2048;

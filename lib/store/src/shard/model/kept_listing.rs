@@ -4,8 +4,9 @@
 use std::ops::RangeInclusive;
 use std::sync::Weak;
 
+use tributary_selection::Listing;
+
 use crate::family::Day;
-use crate::listing::Listing;
 
 /// The memory overhead of each label name or value in a cached listing, in bytes.
 const TEXT_BYTES: usize = 64;

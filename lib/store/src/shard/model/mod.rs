@@ -16,7 +16,6 @@ pub(crate) mod kept_listing;
 pub(crate) mod layouts;
 pub(crate) mod options;
 pub(crate) mod producers;
-pub(crate) mod read_counters;
 pub(crate) mod scrub_page;
 pub(crate) mod tombstones;
 pub(crate) mod view;

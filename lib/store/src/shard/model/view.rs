@@ -9,6 +9,7 @@ use tributary_disk::{ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, S
 use tributary_model::{GroupId, Layout, LayoutId, Tenant};
 use tributary_proto::link::EdgeProducers;
 use tributary_proto::{EdgeId, ProducerMessage, Seq, ShardId};
+use tributary_selection::{ReadCounters, ReadCounts};
 use tributary_time::{Millis, Timestamp};
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -25,7 +26,6 @@ use crate::shard::model::index_cache::IndexCache;
 use crate::shard::model::ingested_samples::{IngestedSamples, months_from};
 use crate::shard::model::layouts::Layouts;
 use crate::shard::model::producers::{Completeness, Producers};
-use crate::shard::model::read_counters::{ReadCounters, ReadCounts};
 use crate::shard::model::tombstones::TombstoneSet;
 
 /// A snapshot of a shard at one point of its log, together with the memory budget and the counters

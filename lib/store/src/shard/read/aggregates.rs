@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tributary_model::{Family, Field, Group, GroupId, METRIC_NAME, Naming, Tenant};
+use tributary_selection::{MatchOp, Matcher};
 
 use super::find::{Wanted, required_value};
 use crate::definition::EncodedGroups;
 use crate::delete::TimeRange;
-use crate::matcher::{MatchOp, Matcher};
 use crate::metric_selector::MetricSelector;
 use crate::run::SeriesKind;
 use crate::shard::model::view::View;

@@ -1,10 +1,10 @@
 //! Tells a query what a tenant has in a shard, before it searches there.
 
 use tributary_model::{METRIC_NAME, Tenant};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_time::Timestamp;
 
 use crate::delete::TimeRange;
-use crate::matcher::{MatchOp, Matcher};
 use crate::run::SeriesKind;
 use crate::shard::model::contents::{NameFilter, TenantContent};
 use crate::shard::model::view::View;

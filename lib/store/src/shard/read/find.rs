@@ -15,6 +15,7 @@ use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{
     Family, Field, Group, GroupId, Labels, METRIC_NAME, Naming, SeriesId, Tenant,
 };
+use tributary_selection::{MatchOp, Matcher, ReadCounts};
 use tributary_time::{Millis, Timestamp};
 
 use crate::definition::{EncodedGroups, Sighting};
@@ -22,10 +23,8 @@ use crate::delete::{DeleteCommand, DeleteRequest, TimeRange};
 use crate::family::{self, Day};
 use crate::group_selector::GroupSelector;
 use crate::index::{Condition, MatchedOrdinals, Member, Search};
-use crate::matcher::{MatchOp, Matcher};
 use crate::run::{Run, SeriesKind};
 use crate::shard::model::head::IndexEntry;
-use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::view::View;
 
 /// Number of index parts that are searched together.

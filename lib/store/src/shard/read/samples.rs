@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use tokio::task::yield_now;
 use tributary_model::codec::DecodeError;
 use tributary_model::{Point, SeriesId, Tenant, keep_first_values};
+use tributary_selection::ReadCounts;
 use tributary_time::{Millis, Timestamp};
 
 use crate::definition::SeriesRef;
@@ -12,7 +13,6 @@ use crate::delete::TimeRange;
 use crate::family::samples::{self, Part};
 use crate::run::Content;
 use crate::shard::model::entries::{EntryReader, FoundEntry, ReadPage};
-use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::tombstones::WriteVersion;
 use crate::shard::model::view::View;
 

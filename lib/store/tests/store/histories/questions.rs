@@ -7,9 +7,9 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use tributary_model::{Group, GroupId, LayoutId, Naming, Tenant};
+use tributary_selection::{MatchOp, Matcher};
 use tributary_store::{
-    CounterSum, DeltaColumns, GroupHistory, GroupSelector, MatchOp, Matcher, Projection, TimeRange,
-    View,
+    CounterSum, DeltaColumns, GroupHistory, GroupSelector, Projection, TimeRange, View,
 };
 use tributary_time::{Millis, Timestamp};
 

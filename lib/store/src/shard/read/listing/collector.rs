@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use tokio::task::consume_budget;
 use tributary_model::{Family, Labels, NativeHistogram};
+use tributary_selection::{Listing, ListingSubject, Matcher};
 
 use super::deletes::ListedDeletes;
 use super::known::Known;
 use super::request::{ListedData, ListingRequest};
 use crate::definition::Definition;
-use crate::listing::{Listing, ListingSubject};
-use crate::matcher::Matcher;
 use crate::shard::model::view::View;
 
 /// The state of a listing in one shard.

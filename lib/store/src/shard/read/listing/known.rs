@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use tributary_model::{Family, GroupId, Labels, METRIC_NAME};
+use tributary_selection::{Listing, ListingSubject};
 
 use super::request::{ListedData, ListingRequest};
-use crate::listing::{Listing, ListingSubject};
 use crate::shard::model::head::{IndexEntry, Outline};
 use crate::shard::read::find::required_value;
 

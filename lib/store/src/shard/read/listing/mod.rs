@@ -29,6 +29,7 @@ use std::sync::Arc;
 
 use tokio::task::consume_budget;
 use tributary_model::METRIC_NAME;
+use tributary_selection::{Listing, ListingSubject, MatchOp, Matcher, ReadCounts};
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::collector::Collector;
@@ -41,12 +42,9 @@ use super::find::metric_name;
 use crate::delete::TimeRange;
 use crate::family::Day;
 use crate::index::Member;
-use crate::listing::{Listing, ListingSubject};
-use crate::matcher::{MatchOp, Matcher};
 use crate::run::Run;
 use crate::shard::model::head::IndexEntry;
 use crate::shard::model::kept_listing::{IndexPosition, KeptListing, ListedShard};
-use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::view::View;
 
 /// Number of index parts whose rows are in memory together.

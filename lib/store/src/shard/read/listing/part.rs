@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use roaring::RoaringBitmap;
 use tributary_model::{Family, Field};
+use tributary_selection::{Listing, ListingSubject};
 
 use super::collector::Collector;
 use super::part_labels::PartLabels;
@@ -11,7 +12,6 @@ use super::part_rows::PartRows;
 use super::request::ListedData;
 use crate::family::Damaged;
 use crate::index::{Directory, MatchedOrdinals, Member, Search, TermScan};
-use crate::listing::{Listing, ListingSubject};
 use crate::run::Run;
 
 /// A listing's progress in one part. As in the index, "series" also stands for groups here.

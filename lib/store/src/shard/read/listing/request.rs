@@ -4,10 +4,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use tributary_model::{Family, Field, Labels, Naming, NativeHistogram, Tenant};
+use tributary_selection::{ListingSubject, Matcher};
 
 use crate::delete::TimeRange;
-use crate::listing::ListingSubject;
-use crate::matcher::Matcher;
 use crate::run::SeriesKind;
 
 /// A request to list the label names, label values or series of one kind of data, such as span

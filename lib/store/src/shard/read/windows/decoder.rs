@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tributary_model::codec::DecodeError;
 use tributary_model::{Delta, Layout, LayoutId, WindowEnd};
+use tributary_selection::ReadCounts;
 use tributary_time::Timestamp;
 
 use super::plan::{PageGroup, ReadPlan};
@@ -16,7 +17,6 @@ use crate::family::blocks::{Block, BlockReader, EncodedBlock, Wanted};
 use crate::run::Stream;
 use crate::shard::model::entries::FoundEntry;
 use crate::shard::model::head::BatchCursor;
-use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::tombstones::WriteVersion;
 
 const CHECKED: &str = "the deltas were checked when the batch was read";

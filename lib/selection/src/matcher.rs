@@ -56,20 +56,20 @@ enum Pattern {
 
 /// Says which label values a matcher must be tested with. All other values give the same result.
 #[derive(Clone, Debug)]
-pub(crate) struct CandidateValues {
+pub struct CandidateValues {
     /// Whether the values that have none of the `prefixes` pass the matcher.
-    pub(crate) others_pass: bool,
+    pub others_pass: bool,
     /// The prefixes of the values that must be tested. They may overlap.
-    pub(crate) prefixes: Vec<ValuePrefix>,
+    pub prefixes: Vec<ValuePrefix>,
 }
 
 /// All values with a common prefix, or a single value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ValuePrefix {
+pub struct ValuePrefix {
     /// The bytes of the prefix, which may end within a UTF-8 character.
-    pub(crate) start: Vec<u8>,
+    pub start: Vec<u8>,
     /// True if this stands only for the value `start`, and not for longer ones.
-    pub(crate) is_exact: bool,
+    pub is_exact: bool,
 }
 
 /// Limits the size of a pattern's compiled automaton. Larger patterns are rejected.
@@ -120,6 +120,11 @@ impl Matcher {
         Ok(Matcher { name, op, value, pattern, candidates })
     }
 
+    /// The matcher `name="value"`.
+    pub fn equal(name: impl Into<String>, value: impl Into<String>) -> Self {
+        Matcher::new(name, MatchOp::Equal, value).expect("only a pattern can be invalid")
+    }
+
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -142,7 +147,7 @@ impl Matcher {
     }
 
     /// All values that pass, if the matcher names them, as `="cart"` and `=~"cart|pay"` do.
-    pub(crate) fn named_values(&self) -> Option<&[String]> {
+    pub fn named_values(&self) -> Option<&[String]> {
         match self.op {
             MatchOp::Equal | MatchOp::Regex => self.listed_values(),
             MatchOp::NotEqual | MatchOp::NotRegex => None,
@@ -158,7 +163,7 @@ impl Matcher {
         }
     }
 
-    pub(crate) fn candidates(&self) -> &CandidateValues {
+    pub fn candidates(&self) -> &CandidateValues {
         &self.candidates
     }
 

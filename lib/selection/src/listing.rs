@@ -102,12 +102,12 @@ impl Listing {
     }
 
     /// Whether a listing of series has reached its limit, so that nothing can change it any more.
-    pub(crate) fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.series.len() >= self.limit
     }
 
     /// Whether a series with these labels may change the listing.
-    pub(crate) fn wants(&self, labels: &Labels) -> bool {
+    pub fn wants(&self, labels: &Labels) -> bool {
         if self.subject == ListingSubject::Series {
             return !self.is_complete();
         }
@@ -115,19 +115,19 @@ impl Listing {
     }
 
     /// Whether this name or value would change the listing.
-    pub(crate) fn wants_text(&self, text: &str) -> bool {
+    pub fn wants_text(&self, text: &str) -> bool {
         self.text_bound().is_none_or(|bound| text < bound) && !self.texts.contains(text)
     }
 
     /// The last text of a listing that has reached its limit. Only texts that sort before it are
     /// still taken. `None` while the listing is below its limit.
-    pub(crate) fn text_bound(&self) -> Option<&str> {
+    pub fn text_bound(&self) -> Option<&str> {
         if self.texts.len() < self.limit { None } else { self.texts.last().map(String::as_str) }
     }
 
     /// The texts that a series with these labels contributes: all label names, or the value of the
     /// listed label.
-    pub(crate) fn texts_in<'a>(&self, labels: &'a Labels) -> Vec<&'a str> {
+    pub fn texts_in<'a>(&self, labels: &'a Labels) -> Vec<&'a str> {
         match &self.subject {
             ListingSubject::Names => labels.iter().map(|(name, _)| name).collect(),
             ListingSubject::Values(name) => labels.get(name).into_iter().collect(),

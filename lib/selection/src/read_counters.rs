@@ -22,8 +22,7 @@ pub struct ReadCounts {
     pub samples: u64,
 }
 
-/// [`ReadCounts`] that the views of a query share: see
-/// [`View::set_counters`](crate::View::set_counters).
+/// [`ReadCounts`] to which all shards of a query add.
 #[derive(Debug, Default)]
 pub struct ReadCounters {
     rows: AtomicU64,
