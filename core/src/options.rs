@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tributary_query::span_series;
 use tributary_raft::CoreOptions;
 use tributary_rules::Standby;
 
@@ -27,9 +26,7 @@ pub struct Options {
     /// The built-in edge, which receives the core's own metrics and the data that is sent to it
     /// directly.
     pub edge: tributary_edge::Options,
-    /// The options for reading series. The core adds what the cluster metadata says about tenants
-    /// and edges.
-    pub series: span_series::Options,
+    pub series: tributary_reader::Options,
     pub rules: tributary_rules::Options,
     /// The alerts for which a local copy has sent notifications. This state outlives the core, so
     /// that a webhook learns of the end of each alert even if the copy is deleted.

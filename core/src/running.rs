@@ -15,11 +15,11 @@ use tributary_identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
 use tributary_link::quinn::Endpoint;
 use tributary_metadata::{EdgeMember, MetadataCommand};
 use tributary_parquet::{ParquetMetrics, ParquetService};
-use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{
     Cluster, LinkedCore, MembershipError, RaftNode, ReplicatedStore, ShardReads,
     maintain_membership,
 };
+use tributary_reader::Reader;
 use tributary_rules::{Alertmanagers, EvaluatorService, RuleMetrics, Rules};
 use tributary_runtime::{Clock, ClusterClock, Shutdown, Task, TaskFailure, TaskGroup};
 use tributary_store::{ScrubHandle, Scrubber};
@@ -28,7 +28,7 @@ use crate::environment::{Environment, Executor};
 use crate::error::CoreError;
 use crate::joined_core::JoinedCore;
 use crate::options::Options;
-use crate::series::{Reader, local_series};
+use crate::series::{Facts, ReadService};
 
 /// A running core, which owns all its tasks.
 pub struct Core {
@@ -51,7 +51,7 @@ pub struct CoreHandle {
     /// The built-in edge.
     pub edge: EdgeHandle,
     /// The series of all shards of the cluster.
-    pub series: SpanSeries,
+    pub series: Reader,
     pub rules: Arc<Rules>,
     pub rule_metrics: Arc<RuleMetrics>,
     pub alertmanagers: Arc<Alertmanagers>,
@@ -119,13 +119,8 @@ impl Core {
                 start_scrubber(&cluster, files.clone(), options.scrub_every, &clock, &mut stages);
 
             let rules = Rules::new(cluster.clone(), options.rules, clock.clone());
-            let series_options = span_series::Options {
-                episodes: rules.episodes(),
-                recorded_from: rules.recorded_from(),
-                unhealed: rules.unhealed_outages(),
-                ..options.series
-            };
-            let local = local_series(&cluster, series_options, clock.clone());
+            let facts = Arc::new(Facts { cluster: cluster.clone(), rules: rules.clone() });
+            let local = Reader::new(cluster.store().clone(), options.series, facts, clock.clone());
             let mut series = local.clone();
             if joined.edge_member().is_some() {
                 series = series.with_others(ShardReads::new(cluster.clone()));
@@ -152,7 +147,7 @@ impl Core {
             let edge = start_edge(&edge_options, files.clone(), &clock, &cluster, &mut stages.edge)
                 .await?;
             if let Some(member) = joined.edge_member() {
-                let reader = Reader { series: local, executor: environment.query_executor };
+                let reader = ReadService { reader: local, executor: environment.query_executor };
                 joined.linked.serve(CoreService::new(control.clone(), Arc::new(reader)));
                 let reports =
                     report_requests(control.clone(), edge.clone(), member.name.to_string());
@@ -262,8 +257,8 @@ impl Core {
         let Some(executor) = self.rule_executor.take() else { return };
         let CoreHandle { cluster, rules, series, rule_metrics, alertmanagers, backups, .. } =
             self.handle.clone();
-        let source = series.ignoring_losses();
-        let evaluator = EvaluatorService { rules, source, alertmanagers, metrics: rule_metrics };
+        let evaluator =
+            EvaluatorService { rules, source: series, alertmanagers, metrics: rule_metrics };
         let services = &mut self.stages.services;
         services.spawn("the evaluator of rules", |shutdown| executor(evaluator.run(shutdown)));
         let learner = self.handle.control.templates.learner.clone();

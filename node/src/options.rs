@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tributary_access::Access;
 use tributary_config::{Budgets, Config, Edge, Receivers, Store};
 use tributary_disk::real;
@@ -10,12 +11,12 @@ use tributary_identity::{IdentityOptions, Role};
 use tributary_link::CongestionControl;
 use tributary_memory as memory;
 use tributary_model::codec::Writer;
-use tributary_model::{Labels, Layout};
+use tributary_model::{Labels, Layout, Tenant};
 use tributary_otlp::{Config as CountingConfig, ConfigVersion};
 use tributary_proto::link::Levels;
 use tributary_query::MemoryCheck;
-use tributary_query::span_series;
 use tributary_raft::CoreOptions;
+use tributary_reader::Accounting;
 use tributary_receivers::serving::{Limits, Timeouts};
 use tributary_receivers::{MemoryLimits, serving as receivers};
 use tributary_wal::streams;
@@ -132,22 +133,31 @@ pub(crate) fn series(
     config: &Config,
     budgets: &Budgets,
     access: Arc<Access>,
-) -> span_series::Options {
+) -> tributary_reader::Options {
     // With the default bounds, those of the edges apply: they may have been set only there.
     let histogram = &config.edge.histogram;
     let bounds_ns = (*histogram != Default::default()).then(|| histogram.bounds_ns());
-    span_series::Options {
+    tributary_reader::Options {
         naming: config.span_metric_names.naming(),
-        has_service_graph: config.span_metric_names != tributary_config::Names::Tributary,
-        bounds_ns: Arc::new(move |_| bounds_ns.clone()),
+        bounds_ns,
         max_points: budgets.max_points(),
         memory: MemoryCheck::new(check_query_memory),
         parallel_tasks: config.query.thread_count(),
-        wrap_task: Arc::new(|task| Box::pin(tributary_memory::CountedQuery::new(task))),
-        charge: Arc::new(move |tenant| {
-            tributary_memory::charge_query(|| access.account(tenant).cpu.clone());
-        }),
-        ..span_series::Options::default()
+        accounting: Some(Arc::new(QueryAccounting(access))),
+        ..tributary_reader::Options::default()
+    }
+}
+
+/// Counts the memory and the CPU time of queries in this process's allocator and tenant accounts.
+struct QueryAccounting(Arc<Access>);
+
+impl Accounting for QueryAccounting {
+    fn count_task(&self, task: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+        Box::pin(memory::CountedQuery::new(task))
+    }
+
+    fn charge(&self, tenant: &Tenant) {
+        memory::charge_query(|| self.0.account(tenant).cpu.clone());
     }
 }
 

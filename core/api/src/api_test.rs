@@ -46,11 +46,10 @@ fn storage(rig: &Rig) -> Storage {
         scrubber.run(stopped).await;
         drop(stop);
     });
-    let source = (*rig.source).clone();
     let control = Control::new(
         rig.cluster.clone(),
         rig.rules.clone(),
-        source.clone(),
+        rig.reader.clone(),
         None,
         Arc::new(|| None),
         Default::default(),
@@ -59,7 +58,7 @@ fn storage(rig: &Rig) -> Storage {
         scrub,
         disk: None,
         naming: Naming::default(),
-        source,
+        reader: rig.reader.clone(),
         rules: rig.rules.clone(),
         cluster: rig.cluster.clone(),
         edges: Arc::new(control.edges.clone()),
@@ -117,7 +116,8 @@ impl World {
         let options =
             Options { targets: Arc::new(move || vec![target.clone()]), ..Options::default() };
         let clock = Arc::new(SystemClock);
-        let source = rig.source.clone();
+        let reader = rig.reader.clone();
+        let source: crate::NewSource = Box::new(move || Arc::new(reader.query(Default::default())));
         let engine = Engine::default();
         let api = Api::new(options, engine, source, storage(&rig), Arc::default(), clock);
         let at = rig.serve(open_router(&api)).await;
@@ -131,7 +131,14 @@ impl World {
         let options = Options { slow_queries, ..Options::default() };
         let engine = Engine::default();
         let clock = Arc::new(SystemClock);
-        let api = Api::new(options, engine, source, storage, Arc::default(), clock);
+        let api = Api::new(
+            options,
+            engine,
+            Box::new(move || source.clone()),
+            storage,
+            Arc::default(),
+            clock,
+        );
         self.at = self.rig.serve(open_router(&api)).await;
         self.api = api;
     }
@@ -426,7 +433,7 @@ async fn matching_series_are_deleted_and_single_series_of_a_group_are_rejected()
     assert_eq!(world.data("/api/v1/label/shop/values").await, json!(["a"]));
     let calls = "match[]=llm_traces_span_metrics_calls_total";
     for (form, expected) in
-        [(calls, "match all of them"), ("start=1", "no match"), ("match[]=%7B", "")]
+        [(calls, "can only be deleted together"), ("start=1", "no match"), ("match[]=%7B", "")]
     {
         let (status, answer) = world.post(path, form).await;
         let error = answer["error"].as_str().unwrap_or_default();
@@ -651,7 +658,7 @@ async fn slow_queries_are_listed_with_their_outcomes_for_their_own_tenant() {
 #[tokio::test]
 async fn slow_requests_without_promql_say_what_they_select() {
     let mut world = World::start().await;
-    let source = world.rig.source.clone();
+    let source = Arc::new(world.rig.reader.query(Default::default()));
     world.read_from(source).await;
     world.data("/api/v1/labels").await;
     world.data("/api/v1/label/shop/values?match[]=sold&start=1&match[]=up&limit=5&other=x").await;

@@ -43,7 +43,7 @@ pub use metrics::ApiMetrics;
 pub use options::{Options, ProbedTarget, WebUiSettings};
 pub use request_counts::RequestCounts;
 pub use routes::routes;
-pub use state::{Api, Storage};
+pub use state::{Api, NewSource, Storage};
 pub use workers::Workers;
 
 /// The declarations of this crate's metrics.

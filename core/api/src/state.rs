@@ -11,8 +11,8 @@ use tributary_metadata::AuditEvent;
 use tributary_model::{Naming, Tenant};
 use tributary_query::Engine;
 use tributary_query::source::SeriesSource;
-use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
+use tributary_reader::Reader;
 use tributary_rules::Rules;
 use tributary_runtime::{Clock, NamedBudget};
 use tributary_store::ScrubHandle;
@@ -34,18 +34,21 @@ pub struct Storage {
     pub disk: Option<RealDisk>,
     /// The names of span metrics and their labels.
     pub naming: Naming,
-    /// Reads the statistics of all shards, also those of other cores.
-    pub source: SpanSeries,
+    /// Reads all shards, also those of other cores.
+    pub reader: Reader,
     pub rules: Arc<Rules>,
     pub cluster: Cluster,
     pub control: Arc<Control>,
     pub edges: Arc<EdgeRegistry>,
 }
 
+/// Creates the source of series for one request.
+pub type NewSource = Box<dyn Fn() -> Arc<dyn SeriesSource> + Send + Sync>;
+
 struct Shared {
     options: Options,
     engine: Engine,
-    source: Arc<dyn SeriesSource>,
+    new_source: NewSource,
     storage: Storage,
     clock: Arc<dyn Clock>,
     admission: Admission,
@@ -58,7 +61,7 @@ impl Api {
     pub fn new(
         options: Options,
         engine: Engine,
-        source: Arc<dyn SeriesSource>,
+        new_source: NewSource,
         storage: Storage,
         access: Arc<Access>,
         clock: Arc<dyn Clock>,
@@ -69,7 +72,7 @@ impl Api {
         Api(Arc::new(Shared {
             options,
             engine,
-            source,
+            new_source,
             storage,
             clock,
             admission,
@@ -97,12 +100,8 @@ impl Api {
         &self.0.engine
     }
 
-    pub(crate) fn source(&self) -> &dyn SeriesSource {
-        &*self.0.source
-    }
-
-    pub(crate) fn shared_source(&self) -> Arc<dyn SeriesSource> {
-        self.0.source.clone()
+    pub(crate) fn new_source(&self) -> Arc<dyn SeriesSource> {
+        (self.0.new_source)()
     }
 
     pub(crate) fn storage(&self) -> &Storage {

@@ -17,9 +17,9 @@ use tributary_http as http;
 use tributary_model::{Layout, Tenant};
 use tributary_otlp::Config;
 use tributary_proto::{BootId, EdgeId};
-use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
 use tributary_raft::{Cluster, CoreOptions, LinkedCore, ReplicatedStore};
+use tributary_reader::Reader;
 use tributary_rules::Rules;
 use tributary_runtime::{Clock, ClusterClock, Shutdown, SystemClock};
 use tributary_store::StoreHandle;
@@ -27,7 +27,7 @@ use tributary_store::StoreHandle;
 pub struct Rig {
     pub edge: EdgeHandle,
     pub store: StoreHandle,
-    pub source: Arc<SpanSeries>,
+    pub reader: Reader,
     pub rules: Arc<Rules>,
     pub cluster: Cluster,
     /// The shutdown signal, which stops all tasks when it is dropped.
@@ -58,9 +58,8 @@ impl Rig {
         tokio::spawn(store.run(shutdown.clone()));
         tokio::spawn(edge.run(shutdown));
         cluster.ready().await;
-        let source =
-            Arc::new(SpanSeries::new(shards.clone(), Default::default(), Arc::new(SystemClock)));
-        Rig { edge: handle, store: shards, source, rules, cluster, stop }
+        let reader = tributary_reader::testing::reader(shards.clone(), Arc::new(SystemClock));
+        Rig { edge: handle, store: shards, reader, rules, cluster, stop }
     }
 
     /// Serves the routes on a free port, and returns its address.
@@ -89,7 +88,8 @@ impl Rig {
         let params = Params::default();
         for _ in 0..200 {
             let now = SystemClock.now();
-            let answer = engine.instant(&*self.source, &tenant, query, now, &params);
+            let source = self.reader.query(Default::default());
+            let answer = engine.instant(&source, &tenant, query, now, &params);
             if let Value::Vector(samples) = answer.await.unwrap().value
                 && samples.len() >= count
             {

@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tributary_identity::NodeIdentity;
 use tributary_metadata::RaftGroupId;
-use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
+use tributary_reader::Reader;
 use tributary_rules::Rules;
 use tributary_runtime::Metric;
 
@@ -61,7 +61,7 @@ impl Control {
     pub fn new(
         cluster: Cluster,
         rules: Arc<Rules>,
-        series: SpanSeries,
+        series: Reader,
         identity: Option<Arc<NodeIdentity>>,
         backup_problem: BackupProblem,
         configured_settings: BTreeMap<String, u64>,

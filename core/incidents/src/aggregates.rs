@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use tributary_model::{Family, PEER, PEER_KIND, PeerKind, SpanKind};
 use tributary_query::source::SourceError;
-use tributary_query::{Callees, HistogramSeries, Node, Steps};
+use tributary_query::{HistogramSeries, Steps};
+use tributary_reader::{Callees, Node};
 use tributary_selection::MatchOp;
 use tributary_time::{Millis, Timestamp};
 

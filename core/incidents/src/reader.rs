@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use tributary_model::{Family, Labels, METRIC_NAME, Metric, NESTED, Naming, Tenant};
-use tributary_query::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SourceError, SpanSource,
-};
+use tributary_query::Warning;
+use tributary_query::source::{AggregateOp, Aggregation, Grouping, SourceError};
 use tributary_query::{FineHistogram, HistogramSeries, Steps};
+use tributary_reader::{AggregateRequest, SampleFunction, SpanSource};
 use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
@@ -31,7 +31,7 @@ pub struct Reader<'a> {
     /// The completeness time. Later counts are too low, because some edges have not sent them yet.
     pub complete_to: Timestamp,
     /// Collects the warnings of all reads.
-    pub warnings: Mutex<BTreeSet<String>>,
+    pub warnings: Mutex<BTreeSet<Warning>>,
 }
 
 /// The series that a read selects: a metric family, and label matchers within it.
@@ -207,11 +207,11 @@ impl Reader<'_> {
         }
     }
 
-    pub(crate) fn warn(&self, warnings: Vec<String>) {
+    pub(crate) fn warn(&self, warnings: Vec<Warning>) {
         self.warnings.lock().extend(warnings);
     }
 
-    pub fn into_warnings(self) -> Vec<String> {
+    pub fn into_warnings(self) -> Vec<Warning> {
         self.warnings.into_inner().into_iter().collect()
     }
 

@@ -2,8 +2,8 @@
 //! and regions.
 
 use tributary_model::{Labels, PeerKind};
-use tributary_query::Node;
-pub(crate) use tributary_query::span_series::ENVIRONMENTS;
+pub(crate) use tributary_reader::ENVIRONMENTS;
+use tributary_reader::Node;
 
 pub(crate) const REGION: &str = "region";
 

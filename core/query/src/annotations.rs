@@ -7,15 +7,17 @@ use std::collections::BTreeSet;
 
 use tributary_model::Labels;
 
+use crate::warning::Warning;
+
 #[derive(Debug, Default)]
 pub(crate) struct Annotations {
-    warnings: BTreeSet<String>,
+    warnings: BTreeSet<Warning>,
     infos: BTreeSet<String>,
 }
 
 impl Annotations {
     /// Moves the warnings and infos that a series source has returned into this set, unchanged.
-    pub(crate) fn add_source(&mut self, warnings: &mut Vec<String>, infos: &mut Vec<String>) {
+    pub(crate) fn add_source(&mut self, warnings: &mut Vec<Warning>, infos: &mut Vec<String>) {
         self.warnings.extend(warnings.drain(..));
         self.infos.extend(infos.drain(..));
     }
@@ -58,9 +60,9 @@ impl Annotations {
     }
 
     pub(crate) fn hidden_series(&mut self, labels: &Labels) {
-        self.warnings.insert(format!(
+        self.warnings.insert(Warning::advice(format!(
             "{labels} was also written as stored samples, which are left out: give them other labels"
-        ));
+        )));
     }
 
     pub(crate) fn ineffective_sort(&mut self) {
@@ -127,12 +129,12 @@ impl Annotations {
     }
 
     /// Returns warnings and infos, each sorted.
-    pub(crate) fn into_parts(self) -> (Vec<String>, Vec<String>) {
+    pub(crate) fn into_parts(self) -> (Vec<Warning>, Vec<String>) {
         (self.warnings.into_iter().collect(), self.infos.into_iter().collect())
     }
 
     fn warn(&mut self, text: String) {
-        self.warnings.insert(format!("PromQL warning: {text}"));
+        self.warnings.insert(Warning::advice(format!("PromQL warning: {text}")));
     }
 
     fn inform(&mut self, text: String) {

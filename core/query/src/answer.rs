@@ -4,12 +4,13 @@ use tributary_model::{Labels, Point, SampleValue};
 use tributary_time::Timestamp;
 
 use crate::shared_histogram::SharedHistogram;
+use crate::warning::Warning;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct QueryResult {
     pub value: Value,
     /// Problems because of which the result may be wrong or incomplete; sorted.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     /// Hints about the query or its data, for example that a rate is taken of something that is no
     /// counter; sorted.
     pub infos: Vec<String>,

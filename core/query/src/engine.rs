@@ -299,6 +299,11 @@ impl<'a> Work<'a> {
         let mut notes = Annotations::default();
         let mut scan_results = Vec::with_capacity(plan.scans.len());
         for scans in plan.batches(self.options.parallel_selections.max(1)) {
+            if scans.len() > 1 {
+                let requests: Vec<_> =
+                    scans.iter().map(|scan| self.fetcher(scan, steps).request()).collect();
+                self.source.announce(&requests);
+            }
             let reads: Vec<_> = scans.iter().map(|scan| self.fetch_scan(scan, steps)).collect();
             for (instructions, found) in try_join_all(reads).await? {
                 scan_results.push(instructions);
@@ -322,17 +327,7 @@ impl<'a> Work<'a> {
     ) -> Result<(Vec<Instruction>, Annotations), Error> {
         let lookback = millis(self.options.lookback);
         let Some(subquery) = &scan.subquery else {
-            let mut fetcher = Fetcher {
-                source: self.source,
-                tenant: self.tenant,
-                meter: &self.meter,
-                holds: &self.holds,
-                scan,
-                steps,
-                lookback,
-                only_complete: !self.params.latency_offset_zero,
-                notes: Annotations::default(),
-            };
+            let mut fetcher = self.fetcher(scan, steps);
             return Ok((fetcher.fetch().await?, fetcher.notes));
         };
         let step = subquery.step.unwrap_or(millis(self.options.subquery_step));
@@ -347,6 +342,20 @@ impl<'a> Work<'a> {
         let series = prepare(series, false, &mut notes)?.into();
         let ranges = SelectorRanges::for_scan(scan, steps, lookback);
         Ok((vec![Instruction::Function { series, ranges, function: scan.function }], notes))
+    }
+
+    fn fetcher<'b>(&'b self, scan: &'b Scan, steps: Steps) -> Fetcher<'b> {
+        Fetcher {
+            source: self.source,
+            tenant: self.tenant,
+            meter: &self.meter,
+            holds: &self.holds,
+            scan,
+            steps,
+            lookback: millis(self.options.lookback),
+            only_complete: !self.params.latency_offset_zero,
+            notes: Annotations::default(),
+        }
     }
 
     /// Waits for one of the slots for large queries, before this query computes its next portion of
@@ -440,6 +449,11 @@ fn matrix(frame: &Frame, steps: Steps, memory: &MemoryCheck) -> Result<Vec<Range
         let (values, present) = frame.columns.row(row);
         memory.check()?;
         let mut row_series = RangeSeries::default();
+        if frame.columns.natives().is_empty() {
+            row_series
+                .points
+                .reserve_exact(present.iter().filter(|is_present| **is_present).count());
+        }
         for step in (0..values.len()).filter(|step| present[*step]) {
             row_series.push(steps.at(step), values[step], frame.columns.histogram(row, step));
         }

@@ -18,7 +18,7 @@ use crate::fine::{HistogramSeries, Statistic};
 use crate::holds::Holds;
 use crate::plan::{Matching, Op, RangeFunction, Scan, SetOp};
 use crate::report::TARGET;
-use crate::scan::{Output, ScanRequest, ScanResult, Stage};
+use crate::scan::{Computation, Output, ScanRequest, ScanResult, Stage};
 use crate::source::{AggregateOp, AggregatedSeries, Aggregation, Series, SeriesSource};
 use crate::steps::Steps;
 
@@ -36,11 +36,17 @@ pub(crate) struct Fetcher<'a> {
 }
 
 impl Fetcher<'_> {
+    /// What the scan asks of the source.
+    pub(crate) fn request(&self) -> ScanRequest {
+        let mut request = self.scan.request(self.tenant, self.steps, self.lookback);
+        request.computation.options.only_complete = self.only_complete;
+        request.computation.options.held_at = self.holds.held_at(self.scan);
+        request
+    }
+
     pub(crate) async fn fetch(&mut self) -> Result<Vec<Instruction>, Error> {
         let scan = self.scan;
-        let mut request = scan.request(self.tenant, self.steps, self.lookback);
-        request.options.only_complete = self.only_complete;
-        request.options.held_at = self.holds.held_at(scan);
+        let request = self.request();
         let span = debug_span!(target: TARGET, "select", selector = %scan, scan = scan.number);
         let result = self.source.scan(&request).instrument(span.clone()).await?;
         if result.has_deltas() {
@@ -48,7 +54,7 @@ impl Fetcher<'_> {
         }
         match scan.statistic {
             Some(statistic) => self.statistic(request, result, statistic).instrument(span).await,
-            None => self.finish(&request, result),
+            None => self.finish(&request.computation, result),
         }
     }
 
@@ -68,19 +74,22 @@ impl Fetcher<'_> {
         let fine = self.frame(fine)?;
         let has_others = !result.samples.series.is_empty()
             || result.rows.iter().any(|rows| !rows.labels.is_empty());
-        let others = self.finish(&request, result)?;
+        let others = self.finish(&request.computation, result)?;
         if fine.rows() == 0 {
             return Ok(from_classic_buckets(statistic, others));
         }
         let mut program = vec![Instruction::rows(Operand::Vector(fine))];
         if has_others {
             self.notes.classic_buckets_beside_stored();
-            request.options.output = Output::Values;
+            request.computation.options.output = Output::Values;
             let all_series = self.source.scan(&request).await?;
             let set = |op, ignored| Op::Set { op, matching: Matching::Ignoring(ignored) }.into();
             program.extend(others);
             program.push(set(SetOp::Unless, vec!["le".into()]));
-            program.extend(from_classic_buckets(statistic, self.finish(&request, all_series)?));
+            program.extend(from_classic_buckets(
+                statistic,
+                self.finish(&request.computation, all_series)?,
+            ));
             program.push(set(SetOp::Or, Vec::new()));
         }
         Ok(program)
@@ -116,8 +125,8 @@ impl Fetcher<'_> {
     /// the source has not computed.
     fn finish(
         &mut self,
-        request: &ScanRequest,
-        ScanResult { mut samples, mut rows, cutoffs, .. }: ScanResult,
+        computation: &Computation,
+        ScanResult { mut samples, mut rows, rollups, .. }: ScanResult,
     ) -> Result<Vec<Instruction>, Error> {
         self.notes.add_source(&mut samples.warnings, &mut samples.infos);
         for part in &mut rows {
@@ -127,7 +136,7 @@ impl Fetcher<'_> {
         if let ([], [only]) = (&samples.series[..], &mut rows[..])
             && only.stage == Stage::Final
         {
-            if request.drops_name() {
+            if computation.drops_name() {
                 only.drop_name();
             }
             return Ok(vec![Instruction::rows(self.operand(std::mem::take(only))?)]);
@@ -135,10 +144,11 @@ impl Fetcher<'_> {
         self.meter.take_read(samples.series.iter().map(Series::size).sum())?;
         let mut samples = prepare(samples.series, !self.only_complete, &mut self.notes)?;
         for complete_to in samples.iter_mut().filter_map(|series| series.complete_to.as_mut()) {
-            *complete_to = request.options.held_at.unwrap_or(Timestamp::MAX).min(*complete_to);
+            *complete_to = computation.options.held_at.unwrap_or(Timestamp::MAX).min(*complete_to);
         }
-        let is_aggregated =
-            |part: &AggregatedSeries| request.aggregation.is_some() && part.stage != Stage::Series;
+        let is_aggregated = |part: &AggregatedSeries| {
+            computation.aggregation.is_some() && part.stage != Stage::Series
+        };
         let (partial, series_rows): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_aggregated);
         let mut series_rows = self.frame(series_rows)?;
         if !samples.is_empty() {
@@ -149,18 +159,18 @@ impl Fetcher<'_> {
         }
         let mut ranges = SelectorRanges::for_scan(self.scan, self.steps, self.lookback);
         // A range selector alone shows the samples as they are.
-        if self.scan.range.is_none() || request.function.is_some() {
-            ranges.cutoffs = cutoffs;
+        if self.scan.range.is_none() || computation.function.is_some() {
+            ranges.rollups = rollups;
         }
-        let function = request.function;
+        let function = computation.function;
         let mut program = vec![Instruction::Function { series: samples.into(), ranges, function }];
         if series_rows.rows() > 0 {
-            if request.drops_name() {
+            if computation.drops_name() {
                 series_rows = series_rows.without_names_strict()?;
             }
             program.extend([Instruction::rows(Operand::Vector(series_rows)), Instruction::Union]);
         }
-        let Some(aggregation) = request.aggregation.clone() else { return Ok(program) };
+        let Some(aggregation) = computation.aggregation.clone() else { return Ok(program) };
         program.push(Op::Aggregate(aggregation.clone()).into());
         if !partial.is_empty() {
             // No two parts have an average for the same output.

@@ -6,17 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::future::try_join_all;
 use parking_lot::Mutex;
 use tributary_model::Tenant;
 use tributary_time::{Millis, Timestamp};
 
 use crate::plan::{Plan, Scan};
 use crate::source::{Selection, SeriesSource, SourceError};
-
-/// The most selectors whose completeness times are requested concurrently. Each may take a request
-/// to every other core.
-const SELECTORS_AT_ONCE: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct Holds {
@@ -46,18 +41,11 @@ impl Holds {
                 None => by_selector.push(vec![scan]),
             }
         }
-        for chunk in by_selector.chunks(SELECTORS_AT_ONCE) {
-            let mut requests = Vec::new();
-            for scans in chunk {
-                let matchers = scans[0].matchers.clone();
-                let selection =
-                    Selection { tenant: tenant.clone(), matchers, start: time, end: time };
-                requests.push(async move { source.complete_to(&selection).await });
-            }
-            for (scans, complete_to) in chunk.iter().zip(try_join_all(requests).await?) {
-                if let Some(complete_to) = complete_to {
-                    holds.complete_to.extend(scans.iter().map(|scan| (scan.number, complete_to)));
-                }
+        for scans in by_selector {
+            let matchers = scans[0].matchers.clone();
+            let selection = Selection { tenant: tenant.clone(), matchers, start: time, end: time };
+            if let Some(complete_to) = source.complete_to(&selection).await? {
+                holds.complete_to.extend(scans.iter().map(|scan| (scan.number, complete_to)));
             }
         }
         Ok(holds)

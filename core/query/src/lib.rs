@@ -18,13 +18,13 @@
 //!   evaluation times at once. Evaluation does no IO, and is split into portions between which the
 //!   engine yields to other tasks (`eval`).
 //!
-//! Storage is behind the interface in [`source`]; [`span_series`] implements it. HTTP is in another
-//! crate: [`json`] writes the `data` object of a response. All stages run in spans of `tracing`,
-//! from which [`report`] tells what a query has read and where its time went.
+//! Storage is behind the interface in [`source`], which the crate `tributary-reader` implements with
+//! the help of [`pushdown`]. HTTP is in another crate too: [`json`] writes the `data` object of a
+//! response. All stages run in spans of `tracing`, from which [`report`] tells what a query has read
+//! and where its time went.
 
 mod annotations;
 mod answer;
-mod callees;
 mod engine;
 mod error;
 mod eval;
@@ -39,22 +39,18 @@ pub mod notation;
 mod options;
 mod parse;
 mod plan;
+pub mod pushdown;
 pub mod report;
+mod rollups;
 mod scan;
 mod several_tenants;
 mod shared_histogram;
 pub mod source;
-#[expect(
-    clippy::disallowed_methods,
-    clippy::disallowed_names,
-    reason = "the read path awaits its new design"
-)]
-pub mod span_series;
 mod steps;
 mod syntax;
+mod warning;
 
 pub use answer::{QueryResult, RangeSeries, Sample, SampleCounts, Value};
-pub use callees::{Callees, Node};
 pub use engine::{Engine, Params, ParsedQuery};
 pub use error::{Error, ErrorType};
 pub use fine::{FineHistogram, FineHistograms, HistogramSeries, HistogramSum, Statistic};
@@ -66,5 +62,6 @@ pub use parse::{RegexBudget, parse_selector, parse_selectors, written_matchers};
 pub use plan::{Optimization, PlanStep, function_names, selectors};
 pub use several_tenants::SeveralTenants;
 pub use shared_histogram::SharedHistogram;
-pub use steps::Steps;
+pub use steps::{MAX_DISTANCE, Steps};
 pub use syntax::{format_query, syntax_tree};
+pub use warning::{Warning, WarningKind};

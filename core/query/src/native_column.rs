@@ -41,7 +41,7 @@ impl NativeColumn {
     }
 
     /// Returns a new column with the histograms at the given indexes, in that order.
-    pub(crate) fn select(&self, indexes: impl Iterator<Item = usize>) -> Self {
+    pub fn select(&self, indexes: impl Iterator<Item = usize>) -> Self {
         if self.is_empty() {
             Self::default()
         } else {
@@ -51,7 +51,7 @@ impl NativeColumn {
 
     /// The memory of the histograms, counted in points. A histogram that consecutive values share
     /// counts once.
-    pub(crate) fn points(&self) -> usize {
+    pub fn points(&self) -> usize {
         let is_same = |a: &Option<SharedHistogram>, b: &Option<SharedHistogram>| {
             a.as_ref().zip(b.as_ref()).is_some_and(|(a, b)| a.is_same(b))
         };
@@ -67,7 +67,7 @@ impl NativeColumn {
 }
 
 /// The number of floats that would take as much memory as a histogram.
-pub(crate) fn points_of(histogram: &NativeHistogram) -> usize {
+pub fn points_of(histogram: &NativeHistogram) -> usize {
     histogram.bytes() / POINT_BYTES
 }
 

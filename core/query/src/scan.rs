@@ -6,14 +6,13 @@
 
 use tributary_model::{Labels, Tenant};
 use tributary_selection::Matcher;
-use tributary_store::RetentionCutoffs;
 use tributary_time::{Millis, Timestamp};
 
 use crate::fine::{HistogramSeries, Statistic};
 use crate::plan::{KeptFirst, RangeFunction};
+use crate::rollups::Rollups;
 use crate::source::{
-    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, MAX_HOLD, SampleFunction,
-    Selection, Series, SeriesSet,
+    AggregateOp, AggregatedSeries, Aggregation, Grouping, MAX_HOLD, Selection, Series, SeriesSet,
 };
 use crate::steps::Steps;
 
@@ -21,45 +20,51 @@ use crate::steps::Steps;
 pub struct ScanRequest {
     pub tenant: Tenant,
     pub matchers: Vec<Matcher>,
-    pub(crate) steps: Steps,
+    pub computation: Computation,
+}
+
+/// What a scan computes from the series of its selector.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Computation {
+    pub steps: Steps,
     /// The selector's `offset` modifier: how far the evaluation times are moved back.
-    pub(crate) offset: Millis,
+    pub offset: Millis,
     /// The length of the selector's range, or the lookback of an instant selector.
-    pub(crate) range: Millis,
+    pub range: Millis,
     /// The function to apply to the samples of each range. `None` stands for the latest sample, or
     /// for the samples themselves.
-    pub(crate) function: Option<RangeFunction>,
+    pub function: Option<RangeFunction>,
     /// The aggregation over the series. With `None`, the result has a row for each series.
-    pub(crate) aggregation: Option<Aggregation>,
-    pub(crate) options: ScanOptions,
+    pub aggregation: Option<Aggregation>,
+    pub options: ScanOptions,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct ScanOptions {
+pub struct ScanOptions {
     /// Whether the source may apply the request's function to stored samples (pushdown), instead of
     /// returning the samples.
-    pub(crate) computes_samples: bool,
+    pub computes_samples: bool,
     /// Whether the source applies the request's function to deltas (pushdown). The function is then
     /// `rate`, `increase`, or none for an instant selector.
-    pub(crate) computes_deltas: bool,
-    pub(crate) output: Output,
+    pub computes_deltas: bool,
+    pub output: Output,
     /// Whether the rate of a series of deltas stays 0 for a week after its last span. Otherwise the
     /// series ends after an hour.
-    pub(crate) keeps_silent_series: bool,
+    pub keeps_silent_series: bool,
     /// The other times, with their offset applied, at which the query reads these counters in order
     /// to subtract the values, as in `x - x offset 1h`. The source warns if series begin or end in
     /// between.
-    pub(crate) compared_with: Option<Steps>,
+    pub compared_with: Option<Steps>,
     /// Whether evaluation times are moved back to complete data: see [`Series::complete_to`].
-    pub(crate) only_complete: bool,
+    pub only_complete: bool,
     /// The latest time up to which deltas count as complete, so that all scans of a query move back
     /// alike. `None` sets no such limit.
-    pub(crate) held_at: Option<Timestamp>,
+    pub held_at: Option<Timestamp>,
 }
 
 /// The form in which a scan needs the results that are computed from deltas.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) enum Output {
+pub enum Output {
     #[default]
     Values,
     /// The values of the result's series. The source may omit those that `topk` or `bottomk` keeps
@@ -75,9 +80,9 @@ pub(crate) enum Output {
 /// The parameters of a `topk` or `bottomk`: how many series it keeps at each evaluation time, and
 /// whether the highest or the lowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TopK {
-    pub(crate) count: usize,
-    pub(crate) kept_first: KeptFirst,
+pub struct TopK {
+    pub count: usize,
+    pub kept_first: KeptFirst,
 }
 
 /// How much of a request has been applied to some rows.
@@ -101,44 +106,63 @@ pub struct ScanResult {
     /// The series whose samples the source returns unprocessed, with the warnings and infos of all
     /// parts.
     pub samples: SeriesSet,
-    pub(crate) rows: Vec<AggregatedSeries>,
+    pub rows: Vec<AggregatedSeries>,
     /// The fine histograms that were returned for [`Output::Histograms`]. They may have more labels
     /// than the aggregation keeps.
-    pub(crate) histograms: Vec<HistogramSeries>,
+    pub histograms: Vec<HistogramSeries>,
     /// The quantiles or fractions that were returned for [`Output::Statistic`], in parts. No two
     /// parts have a row with the same labels.
-    pub(crate) statistics: Vec<AggregatedSeries>,
+    pub statistics: Vec<AggregatedSeries>,
     /// The times up to which the deltas among `samples` are rolled up to minutes and hours.
-    pub(crate) cutoffs: RetentionCutoffs,
+    pub rollups: Rollups,
     /// Whether any of the rows are computed from deltas.
-    pub(crate) has_rows_of_deltas: bool,
+    pub has_rows_of_deltas: bool,
 }
 
 impl ScanRequest {
     /// The samples that the request reads.
     pub fn selection(&self) -> Selection {
-        let hold = if self.options.only_complete { MAX_HOLD } else { Millis::ZERO };
+        let Computation { steps, offset, .. } = self.computation;
         Selection {
             tenant: self.tenant.clone(),
             matchers: self.matchers.clone(),
-            start: self.steps.start - self.offset - self.range - hold,
-            end: self.steps.last() - self.offset,
+            start: self.computation.start(),
+            end: steps.last() - offset,
+        }
+    }
+}
+
+impl Computation {
+    /// The time after which the samples are needed.
+    pub fn start(&self) -> Timestamp {
+        let hold = if self.options.only_complete { MAX_HOLD } else { Millis::ZERO };
+        self.steps.start - self.offset - self.range - hold
+    }
+
+    /// The labels of the aggregation, if it is a `sum by`.
+    pub fn summed_by(&self) -> Option<&[String]> {
+        match &self.aggregation {
+            Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(labels) }) => {
+                Some(labels)
+            }
+            _ => None,
         }
     }
 
-    /// Returns a variant of this request without aggregation, whose result has each series, and
+    /// Returns a variant of this computation without aggregation, whose result has each series, and
     /// stored samples as they are. The caller can add samples to that result.
     #[must_use]
     pub fn for_each_series(&self) -> Self {
         let partial = self.partial();
         let options = ScanOptions { computes_samples: false, ..partial.options };
-        ScanRequest { aggregation: None, options, ..partial }
+        Computation { aggregation: None, options, ..partial }
     }
 
-    /// Returns the request to send to one of several sources whose results are aggregated together
+    /// Returns the computation for one of several sources whose results are aggregated together
     /// afterwards. It omits the operations whose results cannot be merged: averages, top-k,
     /// quantiles and fractions.
-    pub(crate) fn partial(&self) -> Self {
+    #[must_use]
+    pub fn partial(&self) -> Self {
         let mut partial = self.clone();
         partial.aggregation.take_if(|aggregation| aggregation.op == AggregateOp::Avg);
         partial.options.output = match self.options.output {
@@ -148,39 +172,17 @@ impl ScanRequest {
         partial
     }
 
-    /// Returns the part of this request that concerns deltas, or `None` if the source does not have
-    /// to compute their function.
-    pub(crate) fn for_deltas(&self) -> Option<AggregateRequest> {
-        let ScanRequest { steps, offset, range, options, .. } = *self;
-        let function = match self.function {
-            _ if !options.computes_deltas => return None,
-            None => SampleFunction::Latest { lookback: range },
-            Some(RangeFunction::Rate) => SampleFunction::Rate { range },
-            Some(RangeFunction::Increase) => SampleFunction::Increase { range },
-            Some(_) => return None,
-        };
-        Some(AggregateRequest {
-            tenant: self.tenant.clone(),
-            matchers: self.matchers.clone(),
-            steps,
-            offset,
-            function,
-            aggregation: self.aggregation.clone(),
-            only_complete: options.only_complete,
-        })
-    }
-
     /// Whether the function removes the metric name.
-    pub(crate) fn drops_name(&self) -> bool {
+    pub fn drops_name(&self) -> bool {
         self.function.is_some_and(|function| !function.keeps_name())
     }
 }
 
 impl ScanResult {
-    /// Merges another result into this one as a partial result. `request` is the request that
+    /// Merges another result into this one as a partial result. `computation` is the one that
     /// produced `other`, which may lack the aggregation.
-    pub fn add(&mut self, mut other: ScanResult, request: &ScanRequest) {
-        let stage = if request.aggregation.is_some() { Stage::Partial } else { Stage::Series };
+    pub fn add(&mut self, mut other: ScanResult, computation: &Computation) {
+        let stage = if computation.aggregation.is_some() { Stage::Partial } else { Stage::Series };
         for rows in &mut other.rows {
             rows.stage = rows.stage.min(stage);
         }
@@ -188,8 +190,8 @@ impl ScanResult {
         self.rows.extend(other.rows);
         self.histograms.extend(other.histograms);
         self.statistics.extend(other.statistics);
-        self.cutoffs.raw = self.cutoffs.raw.max(other.cutoffs.raw);
-        self.cutoffs.minutes = self.cutoffs.minutes.max(other.cutoffs.minutes);
+        self.rollups.raw = self.rollups.raw.max(other.rollups.raw);
+        self.rollups.minutes = self.rollups.minutes.max(other.rollups.minutes);
         self.has_rows_of_deltas |= other.has_rows_of_deltas;
     }
 

@@ -42,22 +42,19 @@ impl SeriesSource for SeveralTenants {
         Ok(union)
     }
 
+    fn announce(&self, scans: &[ScanRequest]) {
+        let scans: Vec<_> = scans.iter().flat_map(|scan| self.scans(scan)).collect();
+        self.source.announce(&scans);
+    }
+
     async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
-        let shares_outputs =
-            request.aggregation.as_ref().is_some_and(|by| !by.grouping.keeps(TENANT));
-        let mut own = if shares_outputs { request.partial() } else { request.clone() };
-        if let Some(Aggregation { grouping: Grouping::By(labels), .. }) = &mut own.aggregation {
-            labels.retain(|label| label != TENANT);
-        }
         let mut union = ScanResult::default();
-        for Selection { tenant, matchers, .. } in self.selections(&request.selection()) {
-            own.tenant = tenant;
-            own.matchers = matchers;
+        for own in self.scans(request) {
             let mut found = self.source.scan(&own).await?;
             for labels in found.labels_mut() {
                 add_label(labels, &own.tenant);
             }
-            union.add(found, &own);
+            union.add(found, &own.computation);
         }
         Ok(union)
     }
@@ -73,6 +70,7 @@ impl SeriesSource for SeveralTenants {
     async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
         let mut listing = Listing::new(request.subject.clone(), request.limit);
         let mut warnings = Vec::new();
+        let mut infos = Vec::new();
         let lists_tenants = request.subject == ListingSubject::Values(TENANT.into());
         for selection in self.selections(&request.selection) {
             let tenant = selection.tenant.clone();
@@ -82,6 +80,7 @@ impl SeriesSource for SeveralTenants {
             }
             let found = self.source.labels(&own).await?;
             warnings.extend(found.warnings);
+            infos.extend(found.infos);
             if request.subject == ListingSubject::Series {
                 for mut labels in found.listing.into_series() {
                     add_label(&mut labels, &tenant);
@@ -94,7 +93,7 @@ impl SeriesSource for SeveralTenants {
                 }
             }
         }
-        Ok(ListedLabels { listing, warnings })
+        Ok(ListedLabels { listing, warnings, infos })
     }
 
     async fn exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
@@ -113,6 +112,25 @@ impl SeriesSource for SeveralTenants {
 }
 
 impl SeveralTenants {
+    /// Returns the scan for each tenant that a request selects.
+    fn scans(&self, request: &ScanRequest) -> Vec<ScanRequest> {
+        let whole = &request.computation;
+        let shares_outputs =
+            whole.aggregation.as_ref().is_some_and(|by| !by.grouping.keeps(TENANT));
+        let mut own = if shares_outputs { whole.partial() } else { whole.clone() };
+        if let Some(Aggregation { grouping: Grouping::By(labels), .. }) = &mut own.aggregation {
+            labels.retain(|label| label != TENANT);
+        }
+        self.selections(&request.selection())
+            .into_iter()
+            .map(|Selection { tenant, matchers, .. }| ScanRequest {
+                tenant,
+                matchers,
+                computation: own.clone(),
+            })
+            .collect()
+    }
+
     /// Returns a selection for each tenant that the matchers of `__tenant_id__` allow. Each has
     /// only the other matchers.
     fn selections(&self, selection: &Selection) -> Vec<Selection> {

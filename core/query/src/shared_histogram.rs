@@ -21,7 +21,7 @@ impl SharedHistogram {
     }
 
     /// Whether both are the same histogram in memory, and not only equal.
-    pub(crate) fn is_same(&self, other: &SharedHistogram) -> bool {
+    pub fn is_same(&self, other: &SharedHistogram) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }

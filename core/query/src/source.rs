@@ -1,5 +1,4 @@
-//! The interfaces through which series are read: [`SeriesSource`] for PromQL and the Prometheus
-//! API, and [`SpanSource`] for Tributary's own analyses of spans.
+//! [`SeriesSource`]: the interface through which PromQL and the Prometheus API read series.
 //!
 //! A source returns the series of a selection as columns: sorted timestamps and values. For most
 //! functions, the engine does not need to know whether they were stored as samples or computed from
@@ -18,12 +17,13 @@ use tributary_time::{Millis, Timestamp};
 
 pub use crate::error::SourceError;
 use crate::eval::KeyOf;
-use crate::fine::FineHistograms;
 use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::native_column::NativeColumn;
-pub use crate::scan::{ScanRequest, ScanResult, Stage};
+pub use crate::plan::{KeptFirst, RangeFunction, SelectorText};
+pub use crate::rollups::Rollups;
+pub use crate::scan::{Computation, Output, ScanOptions, ScanRequest, ScanResult, Stage, TopK};
 use crate::shared_histogram::SharedHistogram;
-use crate::steps::Steps;
+use crate::warning::Warning;
 
 /// The data that one vector or matrix selector of a query needs.
 #[derive(Clone, Debug)]
@@ -34,58 +34,6 @@ pub struct Selection {
     /// The start of the time range of the samples, which is excluded: `start < timestamp <= end`.
     pub start: Timestamp,
     pub end: Timestamp,
-}
-
-/// A request for what a query computes from the series of one selector: a function of the samples
-/// in a time range before each evaluation time, and an aggregation over the series.
-#[derive(Clone, Debug)]
-pub struct AggregateRequest {
-    pub tenant: Tenant,
-    pub matchers: Vec<Matcher>,
-    pub steps: Steps,
-    /// The selector's `offset` modifier: how far the evaluation times are moved back.
-    pub offset: Millis,
-    pub function: SampleFunction,
-    /// The aggregation over the series. With `None`, the result has a row for each series.
-    pub aggregation: Option<Aggregation>,
-    /// Whether evaluation times are moved back to complete data: see [`Series::complete_to`].
-    pub only_complete: bool,
-}
-
-impl AggregateRequest {
-    /// The data that the request reads.
-    pub fn selection(&self) -> Selection {
-        let hold = if self.only_complete { MAX_HOLD } else { Millis::ZERO };
-        Selection {
-            tenant: self.tenant.clone(),
-            matchers: self.matchers.clone(),
-            start: self.steps.start - self.offset - self.function.range() - hold,
-            end: self.steps.last() - self.offset,
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SampleFunction {
-    /// The latest sample.
-    Latest { lookback: Millis },
-    /// The sum of the deltas whose windows lie in the range.
-    Increase { range: Millis },
-    /// The increase per second.
-    Rate { range: Millis },
-}
-
-impl SampleFunction {
-    pub(crate) fn range(self) -> Millis {
-        match self {
-            SampleFunction::Latest { lookback } => lookback,
-            SampleFunction::Increase { range } | SampleFunction::Rate { range } => range,
-        }
-    }
-
-    pub(crate) fn is_latest(self) -> bool {
-        matches!(self, SampleFunction::Latest { .. })
-    }
 }
 
 /// A PromQL aggregation, such as `sum by (job)`. It combines the series that have the same values
@@ -113,13 +61,28 @@ pub enum Grouping {
     Without(Vec<String>),
 }
 
-impl Grouping {
-    pub(crate) fn keeps(&self, label: &str) -> bool {
-        KeyOf::from(self).keeps(label)
+impl Aggregation {
+    /// The aggregation `sum by` of some labels, which may repeat and be in any order.
+    pub fn sum_by(labels: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let mut labels: Vec<String> = labels.into_iter().map(Into::into).collect();
+        labels.sort_unstable();
+        labels.dedup();
+        Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(labels) }
     }
 }
 
-/// The rows that a source has computed for an [`AggregateRequest`] or a [`ScanRequest`].
+impl Grouping {
+    pub fn keeps(&self, label: &str) -> bool {
+        KeyOf::from(self).keeps(label)
+    }
+
+    /// The labels of the result series to which a series with these labels adds.
+    pub fn output(&self, labels: &Labels) -> Labels {
+        Labels::from_pairs(KeyOf::from(self).key(labels))
+    }
+}
+
+/// The rows that a source has computed for a [`ScanRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AggregatedSeries {
     /// The name of the metric that the values were computed from, if the request names one.
@@ -138,13 +101,13 @@ pub struct AggregatedSeries {
     pub natives: NativeColumn,
     /// For each series or histogram whether it has a value at each evaluation time.
     pub present: Vec<bool>,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     pub infos: Vec<String>,
 }
 
 impl AggregatedSeries {
     /// Adds a series without values, and returns the index of its first cell.
-    pub(crate) fn add_row(&mut self, labels: Labels, steps: usize) -> usize {
+    pub fn add_row(&mut self, labels: Labels, steps: usize) -> usize {
         let first = self.values.len();
         self.labels.push(labels);
         self.values.resize(first + steps, 0.0);
@@ -154,7 +117,7 @@ impl AggregatedSeries {
 
     /// Appends the series of another result, with each bucket as a series of its own. This result
     /// must have no `bounds`.
-    pub(crate) fn append(&mut self, other: AggregatedSeries, steps: usize) {
+    pub fn append(&mut self, other: AggregatedSeries, steps: usize) {
         for (cell, histogram) in other.natives.iter() {
             self.natives.set(self.values.len() + cell, Some(histogram.clone()));
         }
@@ -247,7 +210,7 @@ impl Series {
     }
 
     /// The memory of the series' samples, counted in points. A shared histogram counts once.
-    pub(crate) fn size(&self) -> usize {
+    pub fn size(&self) -> usize {
         self.times.len() + self.natives.points()
     }
 
@@ -265,13 +228,13 @@ pub const MAX_HOLD: Millis = Millis::MINUTE;
 pub struct SeriesSet {
     pub series: Vec<Series>,
     /// Warnings for the client, for example about a lagging edge.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     /// Notes for the client, for example about a lower resolution.
     pub infos: Vec<String>,
 }
 
 impl SeriesSet {
-    pub(crate) fn add(&mut self, other: SeriesSet) {
+    pub fn add(&mut self, other: SeriesSet) {
         self.series.extend(other.series);
         self.warnings.extend(other.warnings);
         self.infos.extend(other.infos);
@@ -293,7 +256,7 @@ pub struct SeriesExemplars {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ExemplarSet {
     pub series: Vec<SeriesExemplars>,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     pub infos: Vec<String>,
 }
 
@@ -310,12 +273,17 @@ pub struct LabelsRequest {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListedLabels {
     pub listing: Listing,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
+    pub infos: Vec<String>,
 }
 
 #[async_trait]
 pub trait SeriesSource: Send + Sync {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError>;
+
+    /// Announces scans that are about to be requested together, so that those of the same data can
+    /// share a read.
+    fn announce(&self, _scans: &[ScanRequest]) {}
 
     /// Computes as much of a request as the source can. A source without deltas may leave all of it
     /// to the engine.
@@ -336,39 +304,11 @@ pub trait SeriesSource: Send + Sync {
         for series in &selected.series {
             listing.add(&series.labels);
         }
-        Ok(ListedLabels { listing, warnings: selected.warnings })
+        Ok(ListedLabels { listing, warnings: selected.warnings, infos: selected.infos })
     }
 
     /// Returns the exemplars whose spans ended in the selection's time range.
     async fn exemplars(&self, _selection: &Selection) -> Result<ExemplarSet, SourceError> {
         Ok(ExemplarSet::default())
     }
-}
-
-/// The interface through which Tributary's own analyses read span metrics. It reads only data that
-/// is stored as deltas.
-#[async_trait]
-pub trait SpanSource: Send + Sync {
-    async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError>;
-
-    /// Adds up the fine buckets, the calls and the durations of the spans that the request selects,
-    /// in one pass. The request has to select all `_bucket` series of one span metric. Its
-    /// aggregation is taken for a sum, and its function may not be `Latest`. Series without spans
-    /// in any step may be missing.
-    ///
-    /// Unless `by_step`, the buckets are right only for all steps together, which takes less time.
-    async fn fine_histograms(
-        &self,
-        request: &AggregateRequest,
-        by_step: bool,
-    ) -> Result<FineHistograms, SourceError>;
-
-    /// Returns the exemplars of the calling and the called side of calls, for a time range of up to
-    /// two hours.
-    ///
-    /// The inbound calls of each service are a series with the service label, which is returned
-    /// even if it has no exemplars. The series of outbound calls to addresses also have `peer`,
-    /// which is the only label that the matchers may name. If some exemplars are missing, an info
-    /// says why.
-    async fn call_exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError>;
 }

@@ -6,7 +6,7 @@ use crate::error::Error;
 
 /// The greatest distance of an evaluation time from the epoch. Beyond it, subtracting ranges could
 /// overflow.
-pub(crate) const MAX_DISTANCE: Millis = Millis::from_ms(i64::MAX / 1_000);
+pub const MAX_DISTANCE: Millis = Millis::from_ms(i64::MAX / 1_000);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Steps {
@@ -32,7 +32,7 @@ impl Steps {
     }
 
     /// Rejects invalid times, and ranges of more than `max_points` steps.
-    pub(crate) fn check(&self, max_points: usize) -> Result<(), Error> {
+    pub fn check(&self, max_points: usize) -> Result<(), Error> {
         if self.step <= Millis::ZERO {
             return Err(Error::Times(
                 "zero or negative query resolution step widths are not accepted. Try a positive \
@@ -55,19 +55,19 @@ impl Steps {
         Ok(())
     }
 
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         ((self.end - self.start) / self.step) as usize + 1
     }
 
-    pub(crate) fn last(&self) -> Timestamp {
+    pub fn last(&self) -> Timestamp {
         self.at(self.count() - 1)
     }
 
-    pub(crate) fn at(&self, index: usize) -> Timestamp {
+    pub fn at(&self, index: usize) -> Timestamp {
         self.start + index as i64 * self.step
     }
 
-    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = Timestamp> + use<> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = Timestamp> + Clone + use<> {
         let steps = *self;
         (0..steps.count()).map(move |i| steps.at(i))
     }

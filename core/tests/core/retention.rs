@@ -18,7 +18,6 @@ use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
 use tributary_query::source::{Selection, SeriesSource};
-use tributary_query::span_series::SpanSeries;
 use tributary_runtime::Shutdown;
 use tributary_runtime::testing::ManualClock;
 use tributary_selection::{MatchOp, Matcher};
@@ -88,11 +87,11 @@ impl World {
 
     /// The counter's value at noon of each day that has data.
     async fn values_at_noon(&self, tenant: &str) -> Vec<(i64, f64)> {
-        let source = SpanSeries::new(
+        let source = tributary_reader::testing::reader(
             self.core.handle().cluster.store().clone(),
-            Default::default(),
             Arc::new(ManualClock::at(start_of_day(10))),
-        );
+        )
+        .query(Default::default());
         let selection = Selection {
             tenant: Tenant::new(tenant).expect("valid"),
             matchers: vec![Matcher::new(METRIC_NAME, MatchOp::Equal, CALLS).expect("valid")],

@@ -163,6 +163,15 @@ impl Matcher {
         }
     }
 
+    /// Whether some value with this prefix may pass.
+    pub fn may_start_with(&self, prefix: &str) -> bool {
+        let prefix = prefix.as_bytes();
+        let may_start = |ValuePrefix { start, is_exact }: &ValuePrefix| {
+            start.starts_with(prefix) || (!is_exact && prefix.starts_with(start))
+        };
+        self.candidates.others_pass || self.candidates.prefixes.iter().any(may_start)
+    }
+
     pub fn candidates(&self) -> &CandidateValues {
         &self.candidates
     }
@@ -300,6 +309,13 @@ fn anchored(pattern: &str) -> Result<(Regex, Hir), String> {
             None => error.to_string(),
         })?;
     Ok((regex, pattern))
+}
+
+/// Matchers are equal if they are written alike.
+impl PartialEq for Matcher {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.name, self.op, &self.value) == (&other.name, other.op, &other.value)
+    }
 }
 
 impl fmt::Display for Matcher {

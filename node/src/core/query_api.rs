@@ -72,13 +72,15 @@ impl QueryApi {
             scrub,
             disk,
             naming: self.names.naming(),
-            source: series.clone(),
+            reader: series.clone(),
             rules,
             cluster: core.cluster.clone(),
             control,
             edges: Arc::new(edges),
         };
         let QueryApi { engine, access, clock, .. } = self;
-        Api::new(options, engine.clone(), Arc::new(series), storage, access.clone(), clock.clone())
+        let new_source: api::NewSource =
+            Box::new(move || Arc::new(series.query(Default::default())));
+        Api::new(options, engine.clone(), new_source, storage, access.clone(), clock.clone())
     }
 }

@@ -136,6 +136,7 @@ pub(crate) async fn rules_run_once(
         let matchers = parse_selector(selector).expect("valid");
         let found = match core
             .series
+            .query(Default::default())
             .select(&Selection { tenant: Tenant::system(), matchers, start: from, end: to })
             .await
         {

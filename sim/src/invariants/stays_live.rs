@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tributary_model::Tenant;
-use tributary_query::{Engine, Params, Value};
+use tributary_query::{Engine, Params, Value, Warning, WarningKind};
 use tributary_rules::{Author, FileChange};
 
 use super::{Violation, violated};
@@ -176,12 +176,20 @@ impl Probe<'_> {
             let engine = Engine::default();
             let tenant = Tenant::default();
             let now = core.cluster.now();
-            engine.instant(&core.series, &tenant, &query, now, &Params::default()).await
+            engine
+                .instant(
+                    &core.series.query(Default::default()),
+                    &tenant,
+                    &query,
+                    now,
+                    &Params::default(),
+                )
+                .await
         });
         let answer = timeout(QUERY_TIMEOUT, asked).await.ok().flatten().ok_or("no response")?;
         let answer = answer.map_err(|error| error.to_string())?;
         let may_lose = self.cores.surroundings.observed.destructive_faults().has_reverted_core;
-        let is_expected = |warning: &String| may_lose && warning.contains("recorded this as loss");
+        let is_expected = |warning: &Warning| may_lose && warning.kind == WarningKind::Lost;
         match answer.value {
             Value::Vector(samples) if answer.warnings.iter().all(is_expected) => {
                 Ok(samples.iter().map(|sample| sample.value as usize).sum())

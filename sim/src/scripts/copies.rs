@@ -142,7 +142,7 @@ pub(super) async fn a_core_that_lags_in_one_shard_answers_for_the_others(cores: 
     let query = second.machine.call(|core| async move {
         Engine::default()
             .instant(
-                &core.series,
+                &core.series.query(Default::default()),
                 &Tenant::default(),
                 "sum(llm_traces_span_metrics_calls_total)",
                 Timestamp::from_secs(100),

@@ -221,7 +221,7 @@ async fn stays_fresh(cores: &Cores, EdgeNode { region, .. }: &EdgeNode) {
     loop {
         for selector in [format!("{CALLS}{{service_name='{region}'}}"), (*region).into()] {
             let answer = cores.query(&format!("{selector}[1m]")).await.expect("it succeeds");
-            assert_eq!(answer.warnings, [""; 0], "{selector}");
+            assert_eq!(answer.warnings, [], "{selector}");
             let Value::Matrix(series) = answer.value else { unreachable!() };
             let (newest, _) = series[0].points.last().expect("a series has points");
             assert!(now() - *newest < FRESH, "{selector} ends at {newest:?}");
@@ -242,7 +242,8 @@ async fn values(
     let tenant = Tenant::default();
     let params = Params::default();
     let steps = Steps { start, end, step: STEP };
-    let answer = engine.range(&core.series, &tenant, &query, steps, &params);
+    let source = core.series.query(Default::default());
+    let answer = engine.range(&source, &tenant, &query, steps, &params);
     match answer.await.ok().filter(|answer| answer.warnings.is_empty()).map(|answer| answer.value) {
         Some(Value::Matrix(matrix)) => Ok(matrix.into_iter().map(|series| series.points).collect()),
         _ => Err(()),

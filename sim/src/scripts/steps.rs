@@ -98,7 +98,15 @@ impl Cores {
         let answer = self.call(|core| async move {
             let engine = Engine::default();
             let tenant = Tenant::default();
-            engine.instant(&core.series, &tenant, &query, now(), &Params::default()).await
+            engine
+                .instant(
+                    &core.series.query(Default::default()),
+                    &tenant,
+                    &query,
+                    now(),
+                    &Params::default(),
+                )
+                .await
         });
         answer.await?.ok()
     }

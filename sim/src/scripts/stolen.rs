@@ -83,7 +83,7 @@ pub(super) async fn a_narrowed_scope_drops_only_rows_outside_it_and_records_them
     edge.send_span("cart").await;
     cores.await_calls("cart", 32).await;
     assert_eq!(edges_with_dropped_rows(cores).await, ["edge/north".into()].into());
-    assert_eq!(cores.query(CALLS).await.expect("it succeeds").warnings, [""; 0]);
+    assert_eq!(cores.query(CALLS).await.expect("it succeeds").warnings, []);
 }
 
 /// Lets a stolen edge with this scope send arbitrary messages, and checks that they harm nothing
@@ -164,7 +164,7 @@ fn temperature(region: &str) -> Labels {
 
 async fn is_fresh(cores: &Cores, selector: &str) {
     let answer = cores.query(selector).await.expect("it succeeds");
-    assert_eq!(answer.warnings, [""; 0], "{selector}");
+    assert_eq!(answer.warnings, [], "{selector}");
     let Value::Matrix(series) = answer.value else { unreachable!() };
     let (newest, _) = series[0].points.last().expect("a series has points");
     assert!(now() - *newest < FRESH, "{selector} ends at {newest:?}");

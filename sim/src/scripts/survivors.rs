@@ -108,12 +108,12 @@ pub(super) async fn what_a_survivor_has_missed_is_a_loss_until_it_is_acknowledge
     })
     .await;
     let level = async || cores.status().await.expect("the core runs").health().level;
-    let warnings = async || cores.query("up").await.expect("the core runs").warnings.concat();
+    let warnings = async || cores.query("up").await.expect("the core runs").warnings;
     assert_eq!(level().await, HealthLevel::Unhealthy);
-    assert!(warnings().await.contains("recorded this as loss 1"));
+    assert!(warnings().await[0].text.contains("recorded this as loss 1"));
     cores.acknowledge_losses().await;
     assert_eq!(level().await, HealthLevel::Healthy);
-    assert_eq!(warnings().await, "");
+    assert_eq!(warnings().await, []);
 }
 
 async fn refusal(core: &CoreNode, lost: &[&CoreNode]) -> String {

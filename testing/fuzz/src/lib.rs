@@ -22,7 +22,7 @@
 //! - [`tributary_backup::fuzzing`]: the name and the content of an object in a bucket.
 //! - [`tributary_forward::fuzzing`]: a request that is converted, edited, masked and split for a
 //!   destination.
-//! - [`tributary_query::span_series::fuzzing`]: a request for aggregates of stored samples, or
+//! - [`tributary_reader::fuzzing`]: a request for aggregates of stored samples, or
 //!   another core's response.
 //! - [`seeds`]: where the corpora begin.
 //!

@@ -2,4 +2,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|data: &[u8]| tributary_query::span_series::fuzzing::check(data));
+fuzz_target!(|data: &[u8]| tributary_reader::fuzzing::check(data));

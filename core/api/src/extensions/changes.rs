@@ -5,8 +5,8 @@ use axum::response::Response;
 use tributary_incidents::{Explanation, OverviewRequest, Period, Reader};
 use tributary_model::{METRIC_NAME, Tenant};
 use tributary_query::report::QueryDescription;
-use tributary_query::span_series::WithOldSeries;
-use tributary_query::{Error as QueryError, parse_selector};
+use tributary_query::{Error as QueryError, Warning, parse_selector};
+use tributary_reader::{QueryOptions, QueryReads};
 use tributary_selection::Matcher;
 use tributary_time::{Millis, Timestamp};
 
@@ -26,8 +26,8 @@ const MAX_HEATMAP_STEPS: i64 = 2000;
 pub(crate) async fn services(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let period = period(&api, &parameters)?;
     let matchers = matchers(&parameters)?;
-    let source = &WithOldSeries(&api.storage().source);
-    let reader = Reader { source, ..reader(&api, matchers).await? };
+    let source = api.storage().reader.query(QueryOptions::default());
+    let reader = reader(&api, &source, matchers).await?;
     let service = parameters.all("service").next();
     let has_calls = match parameters.get("calls") {
         None | Some("true") => true,
@@ -55,8 +55,8 @@ pub(crate) async fn heatmap(api: TenantApi, parameters: Parameters) -> Result<Re
         return Err(ApiError::bad_parameter("step", problem));
     }
     let period = Period { end: period.start + steps * step, ..period };
-    let source = &WithOldSeries(&api.storage().source);
-    let reader = Reader { source, ..reader(&api, matchers).await? };
+    let source = api.storage().reader.query(QueryOptions::default());
+    let reader = reader(&api, &source, matchers).await?;
     let heatmap = Box::pin(tributary_incidents::heatmap(&reader, period, step)).await?;
     success(heatmap, &reader.into_warnings(), &[])
 }
@@ -82,7 +82,7 @@ impl Api {
 async fn explain(
     api: &TenantApi,
     parameters: &Parameters,
-) -> Result<(Explanation, Vec<String>), ApiError> {
+) -> Result<(Explanation, Vec<Warning>), ApiError> {
     let period = period(api, parameters)?;
     let matchers = matchers(parameters)?;
     let service = parameters.all("service").next();
@@ -94,7 +94,8 @@ async fn explain(
             "it has to be at least as long as the range, and at most 100 years",
         ));
     }
-    let reader = reader(api, matchers).await?;
+    let source = api.storage().reader.query(QueryOptions::only_spans());
+    let reader = reader(api, &source, matchers).await?;
     let records = api.storage().rules.incidents(api.tenant());
     let explanation =
         tributary_incidents::explain(&reader, service, period, offset, &records).await?;
@@ -130,13 +131,17 @@ pub(super) fn matchers(parameters: &Parameters) -> Result<Vec<Matcher>, ApiError
 
 /// Creates the reader of the tenant's span metrics that the matchers select. Its completeness time
 /// ignores the regions that the matchers exclude, so those may be lagging.
-async fn reader(api: &TenantApi, matchers: Vec<Matcher>) -> Result<Reader<'_>, QueryError> {
+async fn reader<'a>(
+    api: &'a TenantApi,
+    source: &'a QueryReads,
+    matchers: Vec<Matcher>,
+) -> Result<Reader<'a>, QueryError> {
     let is_selected = |region: &str| {
         matchers.iter().all(|matcher| matcher.name() != "region" || matcher.matches(region))
     };
     let complete_to = complete_to(api, &own_regions(api, is_selected).await?).await?;
     Ok(Reader {
-        source: &api.storage().source,
+        source,
         tenant: api.tenant(),
         naming: &api.storage().naming,
         matchers,

@@ -72,7 +72,7 @@ pub(crate) async fn complete_to(
     if let Some(to) = regions.values().min() {
         return Ok(*to);
     }
-    let edges = api.storage().source.freshness().await?.for_tenant(api.tenant()).edges;
+    let edges = api.storage().reader.freshness().await?.for_tenant(api.tenant()).edges;
     let is_current = |to: &Timestamp| *to > api.now() - MAX_HOLD;
     let current = edges.iter().map(|edge| edge.watermark).filter(is_current);
     Ok(current.min().unwrap_or(api.now() - MAX_HOLD))

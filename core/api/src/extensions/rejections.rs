@@ -18,5 +18,5 @@ pub(crate) async fn rejections(api: TenantApi) -> Result<Response, ApiError> {
         let sum = by_reason.entry(reason).or_default();
         *sum = sum.saturating_add(count);
     }
-    success(by_reason, &api.storage().rules.unreadable(api.tenant()), &[])
+    success(by_reason, &api.unreadable_rule_files(), &[])
 }

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use axum::response::Response;
 use serde::Serialize;
 use tributary_model::rfc3339;
-use tributary_query::span_series::WithOldSeries;
 use tributary_rules::format_duration;
 use tributary_rules::slo::{self, Budget, PERIOD};
 use tributary_time::Timestamp;
@@ -61,7 +60,7 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
     let objectives =
         objectives.map_err(|error| ApiError::new(ApiErrorKind::Internal, error.to_string()))?;
     let service = parameters.all("service").next();
-    let source = WithOldSeries(&storage.source);
+    let source = storage.reader.query(Default::default());
     let read = slo::budgets(&source, tenant, &storage.naming, &objectives, service, to);
     let (budgets, warnings) = Box::pin(read).await?;
     let mut infos = BTreeSet::new();

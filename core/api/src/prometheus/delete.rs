@@ -17,8 +17,9 @@ use tributary_metadata::AuditEvent;
 use tributary_model::{METRIC_NAME, rfc3339};
 use tributary_proto::ProposeError;
 use tributary_query::report::TARGET;
-use tributary_query::span_series::whole_groups;
+use tributary_query::source::Selection;
 use tributary_raft::AuditScope;
+use tributary_reader::{Deletion, DeletionError};
 use tributary_selection::{MatchOp, Matcher};
 use tributary_store::{DeleteId, DeleteRequest, TimeRange};
 use tributary_time::{Millis, Timestamp};
@@ -53,15 +54,31 @@ pub(crate) async fn delete_series(
     let mut deletes = Vec::new();
     let selectors = selectors(&parameters)?;
     let event = audit_event(&selectors, windows_range).with_tenant(api.tenant());
-    for series in selectors {
-        let groups =
-            whole_groups(&series, &api.storage().source.views(api.tenant()).naming_for_deletes())
-                .map_err(|error| ApiError::bad_parameter("match[]", error))?;
+    let reads = api.storage().reader.query(Default::default());
+    for matchers in selectors {
+        let tenant = api.tenant().clone();
+        let TimeRange { from: start, to: end } = samples_range;
+        let selection = Selection { tenant, matchers, start, end };
+        let Deletion { groups, naming, series } =
+            reads.deletion(&selection).await.map_err(|error| match error {
+                DeletionError::Source(error) => ApiError::from(error),
+                refusal => ApiError::bad_parameter("match[]", refusal),
+            })?;
+        let request = |groups, series, range| DeleteRequest {
+            id: DeleteId(rand::random()),
+            tenant: api.tenant().clone(),
+            groups,
+            naming: naming.clone(),
+            series,
+            range,
+        };
         if groups.is_some() && !windows_range.is_empty() {
-            deletes.push(delete_request(&api, groups, vec![no_series()], windows_range));
+            deletes.push(request(groups, vec![no_series()], windows_range));
         }
-        deletes.push(delete_request(&api, None, series, samples_range));
+        deletes.extend(series.into_iter().map(|series| request(None, series, samples_range)));
     }
+    // The snapshots of the shards would keep the deleted data on disk.
+    drop(reads);
     if deletes.is_empty() {
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
     }
@@ -94,18 +111,6 @@ fn audit_event(selectors: &[Vec<Matcher>], range: TimeRange) -> AuditEvent {
         info!(details, "the whole text of a delete");
     }
     event
-}
-
-fn delete_request(
-    api: &TenantApi,
-    groups: Option<Vec<Matcher>>,
-    series: Vec<Matcher>,
-    range: TimeRange,
-) -> DeleteRequest {
-    let naming = api.storage().source.views(api.tenant()).naming_for_deletes();
-    let id = DeleteId(rand::random());
-    let tenant = api.tenant().clone();
-    DeleteRequest { id, tenant, groups, naming, series, range }
 }
 
 fn no_series() -> Matcher {

@@ -11,7 +11,7 @@ use axum::extract::rejection::PathRejection;
 use axum::response::Response;
 use tributary_query::json::Metric;
 use tributary_query::parse_selectors;
-use tributary_query::source::{LabelsRequest, Selection};
+use tributary_query::source::{LabelsRequest, ListedLabels, Selection};
 use tributary_selection::{Listing, ListingSubject, Matcher};
 use tributary_time::{Millis, Timestamp};
 
@@ -25,8 +25,8 @@ use crate::request::tenant_api::TenantApi;
 const FUTURE: Millis = Millis::HOUR;
 
 pub(crate) async fn names(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let (found, warnings) = find(&api, &parameters, ListingSubject::Names).await?;
-    respond(found.into_texts(), write_json, warnings, &parameters)
+    let found = find(&api, &parameters, ListingSubject::Names).await?;
+    respond(found, Listing::into_texts, write_json, &parameters)
 }
 
 pub(crate) async fn values(
@@ -37,50 +37,58 @@ pub(crate) async fn values(
     let Path(in_path) =
         path.map_err(|error| ApiError::new(ApiErrorKind::BadData, error.body_text()))?;
     let subject = ListingSubject::Values(label_name(&in_path)?);
-    let (found, warnings) = find(&api, &parameters, subject).await?;
-    respond(found.into_texts(), write_json, warnings, &parameters)
+    let found = find(&api, &parameters, subject).await?;
+    respond(found, Listing::into_texts, write_json, &parameters)
 }
 
 pub(crate) async fn series(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     if parameters.all("match[]").next().is_none() {
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
     }
-    let (found, warnings) = find(&api, &parameters, ListingSubject::Series).await?;
-    let found = found.into_series();
-    respond(found, |labels, out| write_json(&Metric(labels), out), warnings, &parameters)
+    let found = find(&api, &parameters, ListingSubject::Series).await?;
+    respond(
+        found,
+        Listing::into_series,
+        |labels, out| write_json(&Metric(labels), out),
+        &parameters,
+    )
 }
 
 fn respond<T: Send + 'static>(
-    mut items: Vec<T>,
+    found: ListedLabels,
+    into_items: fn(Listing) -> Vec<T>,
     write: fn(&T, &mut Vec<u8>),
-    mut warnings: Vec<String>,
     parameters: &Parameters,
 ) -> Result<Response, ApiError> {
+    let ListedLabels { listing, mut warnings, infos } = found;
+    let mut items = into_items(listing);
     truncate(&mut items, parameters.limit()?, &mut warnings);
-    Ok(success_list(items, write, &warnings, &[]))
+    Ok(success_list(items, write, &warnings, &infos))
 }
 
-/// Lists the series that match any `match[]`, or all series if there is none. Also returns warnings
-/// for the client.
+/// Lists the series that match any `match[]`, or all series if there is none.
 async fn find(
     api: &TenantApi,
     parameters: &Parameters,
     subject: ListingSubject,
-) -> Result<(Listing, Vec<String>), ApiError> {
+) -> Result<ListedLabels, ApiError> {
     // One item beyond the limit shows that the response is truncated.
     let limit = match parameters.limit()? {
         0 => usize::MAX,
         limit => limit.saturating_add(1),
     };
-    let mut found = Listing::new(subject.clone(), limit);
+    let mut listing = Listing::new(subject.clone(), limit);
     let mut warnings = BTreeSet::new();
+    let mut infos = BTreeSet::new();
     for selection in selections(api, parameters)? {
         let request = LabelsRequest { selection, subject: subject.clone(), limit };
         let listed = api.source().labels(&request).await?;
-        found.merge(listed.listing);
+        listing.merge(listed.listing);
+        infos.extend(listed.infos);
         warnings.extend(listed.warnings);
     }
-    Ok((found, warnings.into_iter().collect()))
+    let warnings = warnings.into_iter().collect();
+    Ok(ListedLabels { listing, warnings, infos: infos.into_iter().collect() })
 }
 
 /// Parses the `match[]` parameters of a request into the matchers of each.

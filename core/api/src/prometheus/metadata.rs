@@ -51,8 +51,8 @@ pub(crate) async fn metadata(api: TenantApi, parameters: Parameters) -> Result<R
         end: now,
     };
     let request = LabelsRequest { selection, subject: ListingSubject::Series, limit: usize::MAX };
-    let ListedLabels { listing, warnings } = api.source().labels(&request).await?;
-    let namings = api.storage().source.views(api.tenant()).listed();
+    let ListedLabels { listing, warnings, .. } = api.source().labels(&request).await?;
+    let namings = api.storage().reader.views(api.tenant()).listed();
     let span_metadata = namings
         .iter()
         .flat_map(Naming::metadata)

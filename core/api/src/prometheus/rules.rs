@@ -35,7 +35,7 @@ pub(crate) async fn rules(api: TenantApi, parameters: Parameters) -> Result<Resp
         groups: passing.by_ref().take(filter.group_limit).map(|(_, summary)| summary).collect(),
         group_next_token: passing.next().map(|(next, _)| token(next)),
     };
-    success(data, &api.storage().rules.unreadable(api.tenant()), &[])
+    success(data, &api.unreadable_rule_files(), &[])
 }
 
 pub(crate) async fn alerts(api: TenantApi) -> Result<Response, ApiError> {
@@ -45,7 +45,7 @@ pub(crate) async fn alerts(api: TenantApi) -> Result<Response, ApiError> {
     });
     success(
         AlertList { alerts: rules.flat_map(|rule| &rule.alerts).filter_map(alert).collect() },
-        &api.storage().rules.unreadable(api.tenant()),
+        &api.unreadable_rule_files(),
         &[],
     )
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::response::Response;
 use serde::Serialize;
 use tributary_model::Tenant;
+use tributary_query::Warning;
 use tributary_query::source::SourceError;
 
 use super::cardinality::{SeriesCounts, Stat};
@@ -99,9 +100,9 @@ async fn read_status(
     storage: &Storage,
     tenant: &Tenant,
     limit: usize,
-) -> Result<(Status, Vec<String>), ApiError> {
+) -> Result<(Status, Vec<Warning>), ApiError> {
     let max_values = limit.max(MIN_VALUES) as u32;
-    let (shards, mut warnings) = storage.source.statistics(tenant, max_values).await?;
+    let (shards, mut warnings) = storage.reader.statistics(tenant, max_values).await?;
     let bounds: BTreeSet<u64> = shards.iter().flat_map(|shard| &shard.bounds_ns).copied().collect();
     let mut counts = SeriesCounts::new(&storage.naming, &bounds);
     let mut tenants = BTreeMap::<String, TenantStatus>::new();
@@ -134,7 +135,7 @@ async fn read_status(
             "the label {label} has too many values to count exactly: its numbers are lower bounds"
         )
     });
-    warnings.extend(partial);
+    warnings.extend(partial.map(Warning::advice));
     let status = Status {
         head_stats: HeadStats {
             num_series: counts.series,

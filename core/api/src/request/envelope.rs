@@ -7,6 +7,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use tributary_memory::check_query;
+use tributary_query::Warning;
 use tributary_query::source::SourceError;
 
 use super::error::{ApiError, ApiErrorKind};
@@ -18,7 +19,7 @@ const START: &str = r#"{"status":"success","data":"#;
 /// tenant's series, use [`success_in_pieces`].
 pub(crate) fn success(
     data: impl Serialize,
-    warnings: &[String],
+    warnings: &[Warning],
     infos: &[String],
 ) -> Result<Response, ApiError> {
     let mut body = CheckedBuffer(START.into());
@@ -40,7 +41,7 @@ pub(crate) fn success_in_pieces<T: 'static>(
     items: impl Iterator<Item = T> + Send + 'static,
     write: impl FnMut(T, &mut Vec<u8>) + Send + 'static,
     close: &str,
-    warnings: &[String],
+    warnings: &[Warning],
     infos: &[String],
 ) -> Response {
     let mut tail = Vec::from(close);
@@ -52,7 +53,7 @@ pub(crate) fn success_in_pieces<T: 'static>(
 pub(crate) fn success_list<T: Send + 'static>(
     items: Vec<T>,
     write: fn(&T, &mut Vec<u8>),
-    warnings: &[String],
+    warnings: &[Warning],
     infos: &[String],
 ) -> Response {
     let write_item = move |(index, item): (usize, T), out: &mut Vec<u8>| {
@@ -70,20 +71,22 @@ pub(crate) fn write_json(value: &impl Serialize, out: &mut Vec<u8>) {
 }
 
 /// Keeps at most `limit` items, and adds a warning if there were more. Zero means no limit.
-pub(crate) fn truncate<T>(items: &mut Vec<T>, limit: usize, warnings: &mut Vec<String>) {
+pub(crate) fn truncate<T>(items: &mut Vec<T>, limit: usize, warnings: &mut Vec<Warning>) {
     if limit > 0 && items.len() > limit {
         items.truncate(limit);
-        warnings.push("results truncated due to limit".into());
+        warnings.push(Warning::advice("results truncated due to limit"));
     }
 }
 
 /// Appends the end of the envelope after its `data`: the warnings, the infos and the closing brace.
-fn write_end(warnings: &[String], infos: &[String], out: &mut Vec<u8>) {
-    for (key, texts) in [(r#","warnings":"#, warnings), (r#","infos":"#, infos)] {
-        if !texts.is_empty() {
-            out.extend_from_slice(key.as_bytes());
-            write_json(&texts, out);
-        }
+fn write_end(warnings: &[Warning], infos: &[String], out: &mut Vec<u8>) {
+    if !warnings.is_empty() {
+        out.extend_from_slice(br#","warnings":"#);
+        write_json(&warnings, out);
+    }
+    if !infos.is_empty() {
+        out.extend_from_slice(br#","infos":"#);
+        write_json(&infos, out);
     }
     out.push(b'}');
 }

@@ -1,13 +1,14 @@
 //! The API for the tenant of one request.
 
 use std::ops::Deref;
+use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use tributary_access::Caller;
 use tributary_model::Tenant;
-use tributary_query::SeveralTenants;
 use tributary_query::source::SeriesSource;
+use tributary_query::{SeveralTenants, Warning};
 
 use super::error::{ApiError, ApiErrorKind};
 use crate::state::Api;
@@ -15,29 +16,31 @@ use crate::state::Api;
 pub(crate) struct TenantApi {
     api: Api,
     caller: Caller,
-    several: Option<SeveralTenants>,
+    source: Arc<dyn SeriesSource>,
 }
 
 impl TenantApi {
     pub(crate) fn new(api: Api, caller: Caller) -> Self {
-        let several = if caller.listed.is_empty() {
-            None
-        } else {
-            Some(SeveralTenants { source: api.shared_source(), tenants: caller.listed.clone() })
-        };
-        TenantApi { api, caller, several }
+        let mut source = api.new_source();
+        if !caller.listed.is_empty() {
+            source = Arc::new(SeveralTenants { source, tenants: caller.listed.clone() });
+        }
+        TenantApi { api, caller, source }
     }
 
-    /// The source of series. If the request lists several tenants, it reads all of them.
+    /// The source of series for all selectors of the request. If the request lists several tenants,
+    /// it reads all of them.
     pub(crate) fn source(&self) -> &dyn SeriesSource {
-        match &self.several {
-            Some(several) => several,
-            None => self.api.source(),
-        }
+        &*self.source
     }
 
     pub(crate) fn tenant(&self) -> &Tenant {
         &self.caller.tenant
+    }
+
+    /// A warning for each of the tenant's rule files that cannot be read.
+    pub(crate) fn unreadable_rule_files(&self) -> Vec<Warning> {
+        self.storage().rules.unreadable(self.tenant()).into_iter().map(Warning::advice).collect()
     }
 
     pub(crate) fn is_operator(&self) -> bool {

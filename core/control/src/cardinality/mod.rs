@@ -22,8 +22,8 @@ use tributary_metadata::MetadataCommand;
 use tributary_model::Tenant;
 use tributary_proto::link::{CountLabelSets, LabelSetCounts, TenantCounts};
 use tributary_query::source::SourceError;
-use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
+use tributary_reader::Reader;
 use tributary_runtime::Metric;
 use tributary_store::View;
 use tributary_time::{Millis, Timestamp};
@@ -46,14 +46,14 @@ type Counts = BTreeMap<String, TenantCounts>;
 
 pub struct Cardinality {
     cluster: Cluster,
-    series: SpanSeries,
+    series: Reader,
     /// The latest counts of each tenant's label sets. They are empty unless this core leads the
     /// cluster metadata.
     latest: Mutex<Arc<Counts>>,
 }
 
 impl Cardinality {
-    pub(crate) fn new(cluster: Cluster, series: SpanSeries) -> Self {
+    pub(crate) fn new(cluster: Cluster, series: Reader) -> Self {
         Cardinality { cluster, series, latest: Mutex::default() }
     }
 
@@ -153,7 +153,7 @@ impl Cardinality {
             let counts = counts.entry(tenant.to_string()).or_default();
             let day = Timestamp::from_ms(request.day_ms);
             if request.tenant.is_none() {
-                SpanSeries::count_limited(view, &tenant, day, counts).await?;
+                tributary_reader::count_limited(view, &tenant, day, counts).await?;
             } else if request.tenant() == tenant.as_str() {
                 self.series.count_all(view, &tenant, day, counts).await?;
             }

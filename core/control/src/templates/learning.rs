@@ -16,11 +16,9 @@ use tributary_metadata::{MetadataCommand, RaftGroupId};
 use tributary_model::{Family, LimitedLabel, METRIC_NAME, Metric, Tenant};
 use tributary_proto::link::ShareNames;
 use tributary_query::Steps;
-use tributary_query::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SpanSource,
-};
-use tributary_query::span_series::SpanSeries;
+use tributary_query::source::{AggregateOp, Aggregation, Grouping};
 use tributary_raft::Cluster;
+use tributary_reader::{AggregateRequest, QueryOptions, Reader, SampleFunction, SpanSource};
 use tributary_rules::Rules;
 use tributary_runtime::off_runtime;
 use tributary_selection::{MatchOp, Matcher};
@@ -57,7 +55,7 @@ const REVIEW_EVERY: Duration = Duration::from_secs(900);
 pub struct TemplateLearner {
     cluster: Cluster,
     rules: Arc<Rules>,
-    series: SpanSeries,
+    series: Reader,
     cardinality: Arc<Cardinality>,
     samples: Mutex<Samples>,
 }
@@ -66,10 +64,9 @@ impl TemplateLearner {
     pub(crate) fn new(
         cluster: Cluster,
         rules: Arc<Rules>,
-        series: SpanSeries,
+        series: Reader,
         cardinality: Arc<Cardinality>,
     ) -> Self {
-        let series = series.needing_all_shards();
         TemplateLearner { cluster, rules, series, cardinality, samples: Mutex::default() }
     }
 
@@ -252,7 +249,8 @@ impl TemplateLearner {
             aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping }),
             only_complete: false,
         };
-        let found = timeout(READ_TIMEOUT, self.series.aggregate(&request)).await;
+        let options = QueryOptions { needs_all_shards: true, ..QueryOptions::only_spans() };
+        let found = timeout(READ_TIMEOUT, self.series.query(options).aggregate(&request)).await;
         let found = found.map_err(ControlError::unavailable)?.map_err(ControlError::unavailable)?;
         let rows = found.labels.iter().zip(found.values).filter(|(_, spans)| *spans > 0.0);
         Ok(rows

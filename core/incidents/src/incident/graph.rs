@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tributary_model::PeerKind;
-use tributary_query::Node;
+use tributary_reader::Node;
 use tributary_time::Millis;
 
 use crate::change::ChangeKind;

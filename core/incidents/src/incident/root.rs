@@ -1,7 +1,7 @@
 //! The root of a change: the service or the calls in which it arises.
 
 use tributary_model::PeerKind;
-use tributary_query::Node;
+use tributary_reader::Node;
 
 use crate::change::ChangeKind;
 use crate::subject::Target;

@@ -1,7 +1,7 @@
 //! Says what happened at the root of an incident, with the figures that were tested.
 
 use tributary_model::PeerKind;
-use tributary_query::Node;
+use tributary_reader::Node;
 
 use super::graph::{Call, Graph};
 use super::root::Root;

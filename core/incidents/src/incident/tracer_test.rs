@@ -1,4 +1,4 @@
-use tributary_query::Node;
+use tributary_reader::Node;
 use tributary_time::{Millis, Timestamp};
 
 use super::*;

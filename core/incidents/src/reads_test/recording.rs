@@ -7,17 +7,16 @@ use parking_lot::Mutex;
 use tributary_model::{Family, Labels, METRIC_NAME, Naming};
 use tributary_query::FineHistograms;
 use tributary_query::source::{
-    AggregateRequest, AggregatedSeries, Aggregation, ExemplarSet, Grouping, Selection, SourceError,
-    SpanSource,
+    AggregatedSeries, Aggregation, ExemplarSet, Grouping, Selection, SourceError,
 };
-use tributary_query::span_series::SpanSeries;
+use tributary_reader::{AggregateRequest, QueryReads, SpanSource};
 use tributary_selection::{MatchOp, Matcher};
 
 /// Stands for a read that found data, and neither selects nor groups by service.
 pub(super) const ALL: &str = "all services";
 
 pub(super) struct Recording {
-    pub(super) source: SpanSeries,
+    pub(super) source: QueryReads,
     pub(super) reads: Mutex<Reads>,
 }
 

@@ -11,8 +11,9 @@ use tributary_model::{
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
-use tributary_query::span_series::{Options, SpanSeries};
 use tributary_raft::ReplicatedStore;
+use tributary_reader::testing::reader;
+use tributary_reader::{QueryOptions, QueryReads};
 use tributary_runtime::Shutdown;
 use tributary_runtime::testing::ManualClock;
 use tributary_time::{Millis, Timestamp};
@@ -42,7 +43,7 @@ struct Shop {
 
 /// In each minute, a service has 19 requests of 10 ms, and one of 40 ms that fails. With an
 /// incident, `POSTGRES` takes 300 ms longer in the last 20 minutes.
-pub(super) async fn shop(has_incident: bool) -> SpanSeries {
+pub(super) async fn shop(has_incident: bool) -> QueryReads {
     let mut shop = Shop::default();
     for minutes_ago in 0..120 {
         let end = END - Millis::from_mins(minutes_ago);
@@ -108,7 +109,7 @@ impl Shop {
         }
     }
 
-    async fn store(self) -> SpanSeries {
+    async fn store(self) -> QueryReads {
         let options = tributary_store::Options { shards: 1, ..Default::default() };
         let (store, handle) =
             ReplicatedStore::open_alone(&MemoryDisk::new(), options).await.unwrap();
@@ -133,6 +134,6 @@ impl Shop {
         {
             assert_eq!(handle.propose(ShardId(0), message).await, Ok(Ack::Applied));
         }
-        SpanSeries::new(handle, Options::default(), Arc::new(ManualClock::at(END)))
+        reader(handle, Arc::new(ManualClock::at(END))).query(QueryOptions::only_spans())
     }
 }

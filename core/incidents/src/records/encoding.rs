@@ -3,7 +3,7 @@
 use std::array;
 
 use tributary_model::{Labels, PeerKind};
-use tributary_query::Node;
+use tributary_reader::Node;
 use tributary_time::Timestamp;
 
 use super::progress::Progress;

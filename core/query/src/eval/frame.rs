@@ -298,7 +298,7 @@ pub(crate) fn drop_metadata(labels: &mut Labels) {
     labels.retain(|name| !is_metadata(name));
 }
 
-pub(crate) fn is_metadata(label: &str) -> bool {
+pub fn is_metadata(label: &str) -> bool {
     METADATA.contains(&label)
 }
 

@@ -97,7 +97,7 @@ impl Operator for Top {
 
 /// Compares two values so that the one that `topk` or `bottomk` prefers comes first. NaN comes
 /// last.
-pub(crate) fn order(kept_first: KeptFirst, a: f64, b: f64) -> Ordering {
+pub fn order(kept_first: KeptFirst, a: f64, b: f64) -> Ordering {
     let by_value = match kept_first {
         KeptFirst::Highest => b.partial_cmp(&a),
         KeptFirst::Lowest => a.partial_cmp(&b),

@@ -14,12 +14,14 @@ use tributary_model::{Labels, SPAN_WEIGHT};
 
 pub use self::histogram::{FineHistogram, Statistic};
 pub use self::histogram_sum::HistogramSum;
-use self::packed_steps::{PackedSteps, PackedStepsWriter};
-pub(crate) use self::step_sums::StepSums;
+pub use self::packed_steps::PackedSteps;
+use self::packed_steps::PackedStepsWriter;
+pub use self::step_sums::StepSums;
+use crate::warning::Warning;
 
 /// A function that packs the bucket sums of a series into their final form. Its second argument is
 /// the number of steps.
-pub(crate) type Pack = fn(&StepSums, usize) -> PackedSteps;
+pub type Pack = fn(&StepSums, usize) -> PackedSteps;
 
 /// One histogram for each output series of a request and each of its steps.
 #[derive(Debug, Default)]
@@ -31,7 +33,7 @@ pub struct FineHistograms {
     /// Whether the counts at `bounds_ns` are exact. They are estimates where data was counted with
     /// other bounds.
     pub has_exact_bounds: bool,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     pub infos: Vec<String>,
 }
 
@@ -50,12 +52,12 @@ pub struct HistogramSeries {
     /// metric.
     pub sums: Vec<f64>,
     /// The upper bounds of all buckets but the last, in the unit of the metric.
-    pub(crate) bounds: Arc<[f64]>,
-    pub(crate) buckets: PackedSteps,
+    pub bounds: Arc<[f64]>,
+    pub buckets: PackedSteps,
 }
 
 impl HistogramSeries {
-    pub(crate) fn empty(labels: Labels, bounds: &Arc<[f64]>, steps: usize) -> Self {
+    pub fn empty(labels: Labels, bounds: &Arc<[f64]>, steps: usize) -> Self {
         HistogramSeries {
             labels,
             present: vec![false; steps],
@@ -70,7 +72,7 @@ impl HistogramSeries {
     /// Adds the calls of a cumulative histogram to each step. `calls_up_to(step, duration)` returns
     /// how many calls of that step took at most that long. The request's function must be
     /// `increase`.
-    pub(crate) fn add_cumulative(&mut self, calls_up_to: impl Fn(usize, f64) -> Option<f64>) {
+    pub fn add_cumulative(&mut self, calls_up_to: impl Fn(usize, f64) -> Option<f64>) {
         let mut packed = PackedStepsWriter::new(self.present.len(), 0);
         let mut step = 0;
         self.buckets.each_step(|buckets| {
@@ -95,6 +97,29 @@ impl HistogramSeries {
             packed.add_step(0, &units);
             step += 1;
         });
+        self.buckets = packed.finish();
+    }
+
+    /// Adds a series that has the same steps and bounds.
+    pub fn add(&mut self, other: &HistogramSeries) {
+        let mut units = vec![vec![0u64; self.bounds.len() + 1]; self.present.len()];
+        for series in [&*self, other] {
+            let mut step = 0;
+            series.each_step(|buckets| {
+                for &(bucket, more) in buckets {
+                    units[step][bucket] = units[step][bucket].wrapping_add(more);
+                }
+                step += 1;
+            });
+        }
+        let mut packed = PackedStepsWriter::new(units.len(), 0);
+        for (step, units) in units.iter().enumerate() {
+            packed.add_step(0, units);
+            self.present[step] |= other.present[step];
+            self.calls[step] += other.calls[step];
+            self.seen[step] += other.seen[step];
+            self.sums[step] += other.sums[step];
+        }
         self.buckets = packed.finish();
     }
 

@@ -8,7 +8,7 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 /// buckets, each as the distance from the previous one and its weighted span count, and ends with a
 /// zero.
 #[derive(Clone, Debug)]
-pub(crate) struct PackedSteps(Box<[u8]>);
+pub struct PackedSteps(Box<[u8]>);
 
 pub(super) struct PackedStepsWriter {
     bytes: Writer,

@@ -28,7 +28,7 @@ const LISTED_PER_STEP: usize = 6;
 const FIRST_LISTED: usize = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct StepSums {
+pub struct StepSums {
     /// The sparse form of the sums: additions as (step, bucket, units), in any order. It is empty
     /// once there are pages.
     listed: Vec<(u32, u16, u64)>,
@@ -42,7 +42,7 @@ impl StepSums {
     /// Adds `buckets`, each an index with its weighted span count, to each step in `to`. `steps` is
     /// the total number of steps.
     #[inline(never)]
-    pub(crate) fn add_buckets(&mut self, buckets: &[(u16, u64)], to: Range<usize>, steps: usize) {
+    pub fn add_buckets(&mut self, buckets: &[(u16, u64)], to: Range<usize>, steps: usize) {
         let is_few = self.listed.len() + buckets.len() <= LISTED_PER_STEP * steps;
         if self.pages.is_empty() && to.len() == 1 && is_few {
             let step = to.start as u32;
@@ -59,7 +59,7 @@ impl StepSums {
     }
 
     /// The number of bytes of the pages that would have to be allocated to add these buckets.
-    pub(crate) fn missing_bytes(&self, buckets: &[(u16, u64)], steps: usize) -> usize {
+    pub fn missing_bytes(&self, buckets: &[(u16, u64)], steps: usize) -> usize {
         let pages = buckets.iter().map(|(bucket, _)| usize::from(*bucket) / PAGE);
         let missing = pages.filter(|page| self.pages.get(*page).is_none_or(Vec::is_empty));
         missing.collect::<BTreeSet<_>>().len() * (steps + 1) * size_of::<[u64; PAGE]>()
@@ -98,7 +98,7 @@ impl StepSums {
 
     /// Applies `function` to the histogram of each step, and returns the results. `bounds` are the
     /// upper bounds of the buckets.
-    pub(crate) fn map_steps<T>(
+    pub fn map_steps<T>(
         &self,
         bounds: &[f64],
         steps: usize,
@@ -111,7 +111,7 @@ impl StepSums {
         results
     }
 
-    pub(crate) fn packed(&self, steps: usize) -> PackedSteps {
+    pub fn packed(&self, steps: usize) -> PackedSteps {
         let mut packed = PackedStepsWriter::new(steps, self.max_filled(steps));
         if !self.pages.is_empty() {
             self.each_step(steps, |first, units| packed.add_step(first, units));
@@ -139,13 +139,13 @@ impl StepSums {
 
     /// Estimates how many bytes the result of [`packed`](Self::packed) takes. It usually takes no
     /// more.
-    pub(crate) fn packed_bytes(&self, steps: usize) -> usize {
+    pub fn packed_bytes(&self, steps: usize) -> usize {
         PackedStepsWriter::usual_bytes(steps, self.max_filled(steps))
     }
 
     /// Adds up the buckets of all steps, and encodes the total as the first step. The other steps
     /// are empty.
-    pub(crate) fn packed_total(&self, steps: usize) -> PackedSteps {
+    pub fn packed_total(&self, steps: usize) -> PackedSteps {
         let listed_end = self.listed.iter().map(|(_, bucket, _)| usize::from(*bucket) + 1).max();
         let mut total = vec![0u64; listed_end.unwrap_or(self.pages.len() * PAGE)];
         for (_, bucket, units) in &self.listed {
@@ -187,7 +187,7 @@ impl StepSums {
     }
 
     /// Encodes the sums as `query.proto` describes.
-    pub(crate) fn encode(&self, steps: usize, w: &mut Writer) {
+    pub fn encode(&self, steps: usize, w: &mut Writer) {
         let pages = &self.paged(steps).pages;
         w.varint_u64(pages.len() as u64);
         for values in pages.iter().map(|rows| rows.as_flattened()) {
@@ -204,11 +204,7 @@ impl StepSums {
     }
 
     /// Decodes sums that have the same number of steps, and adds them to these.
-    pub(crate) fn add_encoded(
-        &mut self,
-        r: &mut Reader<'_>,
-        steps: usize,
-    ) -> Result<(), DecodeError> {
+    pub fn add_encoded(&mut self, r: &mut Reader<'_>, steps: usize) -> Result<(), DecodeError> {
         const INVALID: DecodeError = DecodeError::Bad("fine buckets");
         self.move_to_pages(steps);
         let pages = r.varint()? as usize;
@@ -232,6 +228,23 @@ impl StepSums {
             }
         }
         Ok(())
+    }
+
+    /// Adds other sums of the same steps.
+    pub fn add(&mut self, other: &StepSums, steps: usize) {
+        if other.listed.is_empty() && other.pages.is_empty() {
+            return;
+        }
+        self.move_to_pages(steps);
+        let other = other.paged(steps);
+        for (page, rows) in other.pages.iter().enumerate().filter(|(_, rows)| !rows.is_empty()) {
+            self.allocate(page, steps);
+            for (sum, more) in
+                self.pages[page].as_flattened_mut().iter_mut().zip(rows.as_flattened())
+            {
+                *sum = sum.wrapping_add(*more);
+            }
+        }
     }
 
     /// Allocates the rows of a page, unless it has them.

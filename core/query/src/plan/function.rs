@@ -4,7 +4,7 @@ use time::{Date, Duration, OffsetDateTime};
 
 /// A function of the samples in a time range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RangeFunction {
+pub enum RangeFunction {
     Rate,
     Increase,
     Delta,
@@ -56,11 +56,11 @@ const RANGE_FUNCTIONS: [(&str, RangeFunction); 21] = [
 ];
 
 impl RangeFunction {
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub fn named(name: &str) -> Option<Self> {
         RANGE_FUNCTIONS.iter().find(|(known, _)| *known == name).map(|(_, function)| *function)
     }
 
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         let known = RANGE_FUNCTIONS.iter().find(|(_, function)| *function == self);
         known.map_or("timestamp", |(name, _)| *name)
     }
@@ -82,7 +82,7 @@ impl RangeFunction {
     }
 
     /// Whether the function also takes a scalar.
-    pub(crate) fn takes_scalar(self) -> bool {
+    pub fn takes_scalar(self) -> bool {
         matches!(self, RangeFunction::PredictLinear | RangeFunction::Quantile)
     }
 

@@ -29,16 +29,18 @@ mod silence;
 mod text;
 
 pub(crate) use compile::compile;
+pub use function::RangeFunction;
 pub use function::function_names;
-pub(crate) use function::{NativeFunction, RangeFunction, ValueFunction};
+pub(crate) use function::{NativeFunction, ValueFunction};
+pub use op::KeptFirst;
 pub(crate) use op::{
-    Arithmetic, BinaryOp, Comparison, GroupSide, KeptFirst, KeptSide, Matching, Op, ScalarFunction,
-    ScanId, SetOp,
+    Arithmetic, BinaryOp, Comparison, GroupSide, KeptSide, Matching, Op, ScalarFunction, ScanId,
+    SetOp,
 };
 pub use rules::Optimization;
 pub(crate) use scan::Scan;
 pub use text::PlanStep;
-pub(crate) use text::SelectorText;
+pub use text::SelectorText;
 
 #[derive(Debug, Default)]
 pub(crate) struct Plan {

@@ -180,7 +180,7 @@ pub(crate) enum SetOp {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum KeptFirst {
+pub enum KeptFirst {
     Highest,
     Lowest,
 }

@@ -7,7 +7,7 @@ use tributary_time::{Millis, Timestamp};
 use super::{Plan, RangeFunction};
 use crate::eval::Samples;
 use crate::fine::Statistic;
-use crate::scan::{ScanOptions, ScanRequest};
+use crate::scan::{Computation, ScanOptions, ScanRequest};
 use crate::source::Aggregation;
 use crate::steps::Steps;
 
@@ -70,16 +70,15 @@ impl Scan {
             let Steps { start, end, step } = at.map_or(steps, Steps::instant);
             Steps { start: start - offset, end: end - offset, step }
         });
-        ScanRequest {
-            tenant: tenant.clone(),
-            matchers: self.matchers.clone(),
+        let computation = Computation {
             steps: self.steps(steps),
             offset: self.offset,
             range: self.range.unwrap_or(lookback),
             function: self.function,
             aggregation: self.aggregation.clone(),
             options: ScanOptions { compared_with, ..self.options },
-        }
+        };
+        ScanRequest { tenant: tenant.clone(), matchers: self.matchers.clone(), computation }
     }
 
     /// Whether this is a plain instant selector.
@@ -115,12 +114,6 @@ impl Scan {
     }
 
     pub(crate) fn has_same_selector(&self, other: &Scan) -> bool {
-        let is_same = |(a, b): (&Matcher, &Matcher)| {
-            (a.name(), a.op(), a.value()) == (b.name(), b.op(), b.value())
-        };
-        self.subquery.is_none()
-            && other.subquery.is_none()
-            && self.matchers.len() == other.matchers.len()
-            && self.matchers.iter().zip(&other.matchers).all(is_same)
+        self.subquery.is_none() && other.subquery.is_none() && self.matchers == other.matchers
     }
 }

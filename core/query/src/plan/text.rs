@@ -26,7 +26,7 @@ pub struct PlanStep {
 }
 
 /// Writes matchers in PromQL.
-pub(crate) struct SelectorText<'a>(pub(crate) &'a [Matcher]);
+pub struct SelectorText<'a>(pub &'a [Matcher]);
 
 impl Plan {
     /// Appends the steps of this plan to `steps`, from the result down to the scans, beginning at

@@ -11,11 +11,15 @@ use tributary_proto::query as proto;
 use tributary_selection::ReadCounters;
 
 use super::phase::PhaseTimes;
-use super::{CoreReport, Counts, Phase, QueryReport, ReadReport, abbreviated, seconds};
+use super::{
+    CoreReport, Counts, OperatorReport, Phase, QueryReport, ReadReport, abbreviated, seconds,
+};
 
 /// The most reads of selectors that a query's report lists. It keeps the slowest.
 pub(super) const MAX_READS: usize = 10;
-/// The maximum length of a selector, a reason or a label in a report, in bytes.
+/// The most operators that the report of one read lists.
+const MAX_OPERATORS: usize = 32;
+/// The maximum length of an operator, a selector, a reason or a label in a report, in bytes.
 const MAX_TEXT_BYTES: usize = 300;
 
 /// The number of a read within its query.
@@ -134,6 +138,19 @@ impl RunningRead {
         sums.bytes = sums.bytes.saturating_add(read.bytes);
     }
 
+    /// Adds an operator without a text. If a selector is resolved again, only its last tree is kept.
+    fn begin_operator(&mut self, depth: usize) {
+        let operators = &mut self.report.operators;
+        if depth == 0 {
+            operators.clear();
+        }
+        if operators.len() < MAX_OPERATORS {
+            operators.push(OperatorReport { depth, text: String::new() });
+        } else if operators.len() == MAX_OPERATORS {
+            operators.push(OperatorReport { depth, text: "…".into() });
+        }
+    }
+
     fn report(&self, now: Instant) -> ReadReport {
         let own = Counts::from_store(self.counters.get(), self.label_sets);
         ReadReport {
@@ -150,6 +167,7 @@ impl Visit for RunningRead {
     fn record_u64(&mut self, field: &Field, value: u64) {
         match field.name() {
             "label_sets" => self.label_sets = self.label_sets.saturating_add(value),
+            "depth" => self.begin_operator(value as usize),
             "scan" => self.report.scan = Some(value as usize),
             _ => {}
         }
@@ -163,6 +181,12 @@ impl Visit for RunningRead {
         let text = || abbreviated(format_args!("{value:?}"), MAX_TEXT_BYTES);
         match field.name() {
             "selector" => self.report.selector = text(),
+            "operator" => {
+                let begun = self.report.operators.last_mut();
+                if let Some(operator) = begun.filter(|operator| operator.text.is_empty()) {
+                    operator.text = text();
+                }
+            }
             "source" => {
                 // The reason for an earlier source no longer applies.
                 self.report.source = Some(text());

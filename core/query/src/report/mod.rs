@@ -7,6 +7,7 @@
 //! request                                  the root: one for each request or query of a rule
 //! ├─ wait_for_slot, parse                  a span with the name of a Phase is timed
 //! ├─ select{selector, scan}                one read, with its own phases and counts
+//! │  ├─ event{depth, operator}             each operator of the tree that the selector resolves to
 //! │  ├─ open
 //! │  ├─ event{source, reason, label}       whether it reads aggregates, and why not
 //! │  ├─ find{label_sets}, read             in any number of tasks
@@ -36,9 +37,9 @@ use std::time::Duration;
 pub use self::counts::Counts;
 pub use self::layer::layer;
 pub use self::phase::Phase;
-pub use self::query_report::{CoreReport, QueryReport, ReadReport};
+pub use self::query_report::{CoreReport, OperatorReport, QueryReport, ReadReport};
 pub use self::recording::{Recording, current_report};
-pub(crate) use self::recording::{add_other_core, current_counters};
+pub use self::recording::{add_other_core, current_counters};
 pub use self::slow_queries::{QueryDescription, Requester, SlowQueries, SlowQuery, WatchedQuery};
 
 /// The target of the spans and events from which reports are made.

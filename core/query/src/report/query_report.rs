@@ -33,6 +33,9 @@ pub struct ReadReport {
     /// The number of the scan in the plan of a PromQL query.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scan: Option<usize>,
+    /// The tree of operators to which the selector was resolved, from its root down. A large tree
+    /// ends with an operator called "…".
+    pub operators: Vec<OperatorReport>,
     /// What span metrics were read from: "aggregates", "label sets", "aggregates and label sets" or
     /// "operation sums and label sets".
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -50,6 +53,14 @@ pub struct ReadReport {
     pub counts: Counts,
     /// The parts of this read that other cores performed. They are included in `counts`.
     pub other_cores: Vec<CoreReport>,
+}
+
+/// An operator of a read. Its children are the following operators that are one level deeper.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, TS)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct OperatorReport {
+    pub depth: usize,
+    pub text: String,
 }
 
 /// The work of another core for one read.

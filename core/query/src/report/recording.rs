@@ -47,7 +47,7 @@ impl Recording {
 
     /// Returns the report as a message for the core that has requested this work, or `None` if
     /// spans are not collected.
-    pub(crate) fn to_message(&self) -> Option<proto::ReadReport> {
+    pub fn to_message(&self) -> Option<proto::ReadReport> {
         if self.span.is_disabled() {
             return None;
         }
@@ -62,13 +62,13 @@ pub fn current_report() -> QueryReport {
 
 /// Returns the counters of the selector that is being read, to which the store adds what it reads.
 /// A report takes their values when it is made, so it includes the rows of a read that never ends.
-pub(crate) fn current_counters() -> Option<Arc<ReadCounters>> {
+pub fn current_counters() -> Option<Arc<ReadCounters>> {
     let owner = current_owner()?;
     owner.collector.lock().read(owner.read).map(|read| read.counters.clone())
 }
 
 /// Adds the work of another core to the running read.
-pub(crate) fn add_other_core(core: u64, work: &proto::ReadReport) {
+pub fn add_other_core(core: u64, work: &proto::ReadReport) {
     let Some(owner) = current_owner() else { return };
     if let Some(read) = owner.collector.lock().read(owner.read) {
         read.add_other_core(core, work);

@@ -71,6 +71,7 @@ async fn work_side_by_side_counts_its_time_once() {
     assert_eq!(report.counts.label_sets, 43);
     let slow = ReadReport {
         scan: None,
+        operators: Vec::new(),
         selector: "slow".into(),
         source: Some("label sets".into()),
         reason: Some("it is a test".into()),

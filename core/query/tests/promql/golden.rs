@@ -82,7 +82,8 @@ async fn check(source: &dyn SeriesSource, query: &str, expected: &Json) -> Resul
         (Err(e), None) => return Err(e.to_string()),
         (Ok(answer), None) => answer,
     };
-    for (got, key) in [(&answer.warnings, "warnings"), (&answer.infos, "infos")] {
+    let warnings: Vec<_> = answer.warnings.iter().map(ToString::to_string).collect();
+    for (got, key) in [(&warnings, "warnings"), (&answer.infos, "infos")] {
         let want: Vec<&str> = expected[key].as_array().into_iter().flatten().map(text).collect();
         // Ours come without the position at the end.
         let alike = want.iter().zip(got).all(|(want, got)| want.starts_with(got.as_str()));

@@ -431,6 +431,7 @@ impl Expected {
             (Err(error), false) => return Err(error.to_string()),
             (Ok(answer), false) => answer,
         };
+        let warnings: Vec<_> = warnings.iter().map(ToString::to_string).collect();
         self.warnings.check(&warnings).map_err(|problem| format!("warnings {problem}"))?;
         self.infos.check(&infos).map_err(|problem| format!("infos {problem}"))?;
         compare(value, self)

@@ -299,7 +299,9 @@ async fn quantiles_come_of_grouped_rates() {
     let answer = instant(&source, "histogram_quantile(2, x_bucket)", 60).await.expect("answers");
     assert_eq!(
         answer.warnings,
-        ["PromQL warning: quantile value should be between 0 and 1, got 2"]
+        [tributary_query::Warning::advice(
+            "PromQL warning: quantile value should be between 0 and 1, got 2"
+        )]
     );
 }
 

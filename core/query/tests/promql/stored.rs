@@ -7,8 +7,9 @@ use tributary_model::{DeltaSet, Labels, SampleValue, SeriesContent, SeriesId, Te
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
-use tributary_query::span_series::SpanSeries;
 use tributary_raft::ReplicatedStore;
+use tributary_reader::QueryReads;
+use tributary_reader::testing::reader;
 use tributary_runtime::Shutdown;
 use tributary_runtime::testing::ManualClock;
 use tributary_store::{Options, StoreHandle};
@@ -21,7 +22,7 @@ const SHARDS: u16 = 2;
 
 /// Starts a store that has the samples before `checkpoint` in its tables, and the later ones in
 /// its head.
-pub(crate) async fn source_with(series: &[FloatSeries], checkpoint: Timestamp) -> SpanSeries {
+pub(crate) async fn source_with(series: &[FloatSeries], checkpoint: Timestamp) -> QueryReads {
     let options = Options { shards: SHARDS, ..Options::default() };
     let (store, handle) =
         ReplicatedStore::open_alone(&MemoryDisk::new(), options).await.expect("opens");
@@ -35,7 +36,7 @@ pub(crate) async fn source_with(series: &[FloatSeries], checkpoint: Timestamp) -
     send(&handle, Seq(1), content(series, |time| time < checkpoint), checkpoint).await;
     handle.checkpoint().await.expect("the disk works");
     send(&handle, Seq(2), content(series, |time| time >= checkpoint), last).await;
-    SpanSeries::new(handle, Default::default(), Arc::new(ManualClock::at(last)))
+    reader(handle, Arc::new(ManualClock::at(last))).query(Default::default())
 }
 
 fn content(series: &[FloatSeries], is_included: impl Fn(Timestamp) -> bool) -> DeltaSet {

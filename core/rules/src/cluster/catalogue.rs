@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use tributary_model::{METRIC_NAME, MetricNames, Tenant};
-use tributary_query::span_series::{Views, selects_span_metrics};
+use tributary_reader::{Selector, Views};
 use tributary_runtime::off_runtime;
 use tributary_selection::{MatchOp, Matcher};
 
@@ -157,7 +157,7 @@ impl Catalogue {
         let selectors =
             groups.flat_map(|scheduled| &scheduled.group.rules).flat_map(|rule| &rule.selectors);
         let name_matchers = selectors.flat_map(|selector| {
-            let naming = views.naming_for(selector);
+            let naming = Selector::new(selector, views).naming().clone();
             let allows_service =
                 |matcher: &Matcher| matcher.name() != naming.service || matcher.matches(service);
             let is_allowed = selector.iter().all(allows_service);
@@ -190,9 +190,7 @@ impl Catalogue {
 
 fn schedule(file: &CatalogueFile, group: &Arc<RuleGroup>, views: &Views) -> ScheduledGroup {
     let reads_spans = |rule: &Rule| {
-        rule.selectors
-            .iter()
-            .any(|selector| selects_span_metrics(selector, &views.naming_for(selector)))
+        rule.selectors.iter().any(|selector| Selector::new(selector, views).reads_spans())
     };
     ScheduledGroup {
         tenant: file.tenant.clone(),

@@ -1,18 +1,15 @@
 //! The incidents that the evaluator has recorded, as any core reads them.
 
-use std::sync::Arc;
-
 use tributary_incidents::{Progress, Record};
 use tributary_model::{Labels, Tenant};
-use tributary_query::span_series::{Episode, EpisodeSources};
+use tributary_reader::{Episode, EvaluatorMetric};
 use tributary_time::Timestamp;
 
 use super::Rules;
 use super::document::{Kind, unpack};
-use crate::slo::THRESHOLD_METRIC;
 
 /// The name of the metric that is 1 while an incident goes on.
-pub(crate) const INCIDENTS: &str = "INCIDENTS";
+pub(crate) const INCIDENTS: &str = EvaluatorMetric::Incidents.name();
 
 impl Rules {
     /// The incident records of a tenant, withdrawn ones included. One that cannot be read is left
@@ -30,16 +27,12 @@ impl Rules {
         saved.and_then(|progress| unpack(progress).ok()).unwrap_or_default()
     }
 
-    /// Returns the callbacks by which queries get two metrics that have no stored samples:
-    /// `INCIDENTS` and the default SLO latency thresholds. Both are computed from the evaluator's
-    /// saved state.
-    pub fn episodes(self: &Arc<Self>) -> EpisodeSources {
-        let mut sources = EpisodeSources::new();
-        let rules = self.clone();
-        sources.insert(INCIDENTS, Arc::new(move |tenant| rules.incident_episodes(tenant)));
-        let rules = self.clone();
-        sources.insert(THRESHOLD_METRIC, Arc::new(move |tenant| rules.threshold_episodes(tenant)));
-        sources
+    /// The episodes of a metric that has no stored samples, from the evaluator's saved state.
+    pub fn episodes(&self, tenant: &Tenant, metric: EvaluatorMetric) -> Vec<Episode> {
+        match metric {
+            EvaluatorMetric::Incidents => self.incident_episodes(tenant),
+            EvaluatorMetric::DefaultThreshold => self.threshold_episodes(tenant),
+        }
     }
 
     /// The series of the metric `INCIDENTS`. There is one for each service that an incident

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tributary_model::{Feed, FeedKind, METRIC_NAME, Tenant};
-use tributary_query::span_series::{FedSeries, Views};
 use tributary_query::{Lineage, Source};
+use tributary_reader::{FedSeries, Selector, Views};
 use tributary_selection::{MatchOp, Matcher};
 use tributary_time::Millis;
 
@@ -79,8 +79,8 @@ impl Lineages {
     pub(crate) fn fed(&self, id: u64, feed: &Feed, views: &Views) -> Vec<(Source, FedSeries)> {
         let mut fed = Vec::new();
         for source in self.rules.get(&id).into_iter().flat_map(|rule| &rule.lineage.sources) {
-            let naming = views.naming_for(&source.matchers);
-            let series = FedSeries::select(feed, &self.tenant, &source.matchers, &naming);
+            let selector = Selector::new(&source.matchers, views);
+            let series = FedSeries::select(feed, &self.tenant, &selector);
             // Otherwise an edge of release 0.1.0 would hold every alert on samples of every tenant.
             let is_known =
                 |series: &FedSeries| series.kind == FeedKind::Spans || feed.max_lag.is_some();

@@ -26,9 +26,10 @@ use tributary_metadata::{AuditEvent, DocumentChanges, Documents, MetadataCommand
 use tributary_model::{LimitExceeded, Naming, Tenant};
 use tributary_proto::link::Levels;
 use tributary_query::report::SlowQueries;
-use tributary_query::span_series::{RecordedFrom, UnhealedOutages, Views};
 use tributary_raft::{ChangeError, Cluster};
+use tributary_reader::Views;
 use tributary_runtime::{Clock, off_runtime};
+use tributary_selection::Matcher;
 use tributary_time::Timestamp;
 
 use self::alertmanager_target::AlertmanagerTarget;
@@ -161,8 +162,8 @@ impl Rules {
 
     /// The names under which a tenant's rules read span metrics.
     pub(crate) fn views(&self, tenant: &Tenant) -> Views {
-        let of_tenant = self.cluster.metadata().tenant_registry.metric_views(tenant);
-        Views { usual: self.options.naming.clone(), of_tenant }
+        let tenant = self.cluster.metadata().tenant_registry.metric_views(tenant);
+        Views { usual: self.options.naming.clone(), tenant }
     }
 
     /// The slow queries of this core, to which the evaluator adds its own.
@@ -170,25 +171,23 @@ impl Rules {
         &self.options.slow_queries
     }
 
-    /// Returns the callback by which a query finds out from which selectors the rules compute a
-    /// recorded series.
-    pub fn recorded_from(self: &Arc<Self>) -> RecordedFrom {
-        let rules = self.clone();
-        Arc::new(move |tenant, selector| {
-            let lineage = rules.catalogue().lineages(tenant).for_selector(selector)?;
-            Some(lineage.sources.into_iter().map(|source| source.matchers).collect())
-        })
+    /// The selectors from which the rules compute the series of a selector. `None` if no rule
+    /// writes these series.
+    pub fn recorded_from(
+        &self,
+        tenant: &Tenant,
+        selector: &[Matcher],
+    ) -> Option<Vec<Vec<Matcher>>> {
+        let lineage = self.catalogue().lineages(tenant).for_selector(selector)?;
+        Some(lineage.sources.into_iter().map(|source| source.matchers).collect())
     }
 
-    /// Returns the callback by which a query finds the edge outages for which a tenant's rules have
-    /// not been evaluated again. The recorded series still lack the data of these outages.
-    pub fn unhealed_outages(self: &Arc<Self>) -> UnhealedOutages {
-        let rules = self.clone();
-        Arc::new(move |tenant| {
-            let mut outages = rules.outages();
-            outages.extend(rules.healing(tenant).outages);
-            outages
-        })
+    /// The edge outages for which a tenant's rules have not been evaluated again. The recorded
+    /// series still lack the data of these outages.
+    pub fn unhealed_outages(&self, tenant: &Tenant) -> Outages {
+        let mut outages = self.outages();
+        outages.extend(self.healing(tenant).outages);
+        outages
     }
 
     /// Adds or replaces rule files: all of them, or none.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tributary_model::Labels;
 use tributary_query::Source;
-use tributary_query::span_series::FedSeries;
+use tributary_reader::FedSeries;
 use tributary_time::{Millis, Timestamp};
 
 use super::alert::Alert;

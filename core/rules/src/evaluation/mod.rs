@@ -25,7 +25,7 @@ pub(crate) use self::oversized::Oversized;
 pub(crate) use self::own_memory::OwnMemory;
 pub use self::own_memory::WrapQuery;
 use self::querier::RuleQuery;
-pub(crate) use self::querier::{Permits, Querier};
+pub(crate) use self::querier::{Permits, Querier, Stored};
 pub(crate) use self::results::{Points, Results, is_close, is_stale};
 pub use self::state::{Gap, GroupState, RuleState};
 use crate::definition::{ALERT_NAME, Alerting, Rule, RuleGroup};

@@ -10,10 +10,10 @@ use tracing::{Instrument, debug_span};
 use tributary_model::{Labels, Tenant};
 use tributary_query::report::{QueryDescription, Requester, SlowQueries, TARGET};
 use tributary_query::source::{SeriesSource, SourceError};
-use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Error, Params, ParsedQuery, QueryResult, Sample, Steps, Value};
+use tributary_reader::{AggregateRequest, QueryOptions, QueryReads, Reader};
 use tributary_runtime::{Budget, BudgetMetrics, Share};
-use tributary_time::Timestamp;
+use tributary_time::{Millis, Timestamp};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::error::EvaluationError;
@@ -78,12 +78,32 @@ impl Permits {
     }
 }
 
+/// How the queries of rules read the shards.
+#[derive(Clone)]
+pub(crate) struct Stored {
+    pub(crate) reader: Reader,
+    pub(crate) options: QueryOptions,
+    /// The reads that all queries share at their first attempt. With `None`, each has its own.
+    pub(crate) shared: Option<Arc<QueryReads>>,
+}
+
+impl Stored {
+    /// Lets all further queries share one read: see [`QueryReads::share_ranges`].
+    pub(crate) fn share_ranges(&mut self, request: AggregateRequest, ranges: Vec<Millis>) {
+        self.shared.insert(self.new_reads()).share_ranges(request, ranges);
+    }
+
+    fn new_reads(&self) -> Arc<QueryReads> {
+        Arc::new(self.reader.query(self.options.clone()))
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct Querier {
     pub(crate) engine: Engine,
     pub(crate) tenant: Tenant,
     /// The series in the shards. `None` in the unit tests of rules, which have all data in memory.
-    pub(crate) stored: Option<SpanSeries>,
+    pub(crate) stored: Option<Stored>,
     /// The latest results of rules. They have been written to the shards, but the replica that a
     /// query reads may not have them yet.
     pub(crate) recent: Vec<Arc<Results>>,
@@ -160,16 +180,17 @@ impl Querier {
         time: Timestamp,
         steps: Option<Steps>,
     ) -> Result<QueryResult, Error> {
-        let stored = self.stored.as_ref().map(|stored| stored as &dyn SeriesSource);
-        let results = self.recent.iter().map(Arc::as_ref).chain([results]).collect();
-        let source = WithResults {
-            results,
-            stored,
-            is_in_memory: self.is_in_memory,
-            memory: &self.memory.check,
-        };
+        let mut shared = self.stored.as_ref().and_then(|stored| stored.shared.clone());
         let params = Params::default();
         loop {
+            // A retry has to open the shards again.
+            let reads = shared.take().or_else(|| self.stored.as_ref().map(Stored::new_reads));
+            let source = WithResults {
+                results: self.recent.iter().map(Arc::as_ref).chain([results]).collect(),
+                stored: reads.as_deref().map(|reads| reads as &dyn SeriesSource),
+                is_in_memory: self.is_in_memory,
+                memory: &self.memory.check,
+            };
             let running = match steps {
                 Some(steps) => self.engine.range(&source, &self.tenant, query, steps, &params),
                 None => {

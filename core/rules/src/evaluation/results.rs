@@ -99,6 +99,12 @@ impl SeriesSource for WithResults<'_> {
         self.added_to(stored.select(selection).await?, selection)
     }
 
+    fn announce(&self, scans: &[ScanRequest]) {
+        if let Some(stored) = self.stored {
+            stored.announce(scans);
+        }
+    }
+
     async fn scan(&self, request: &ScanRequest) -> Result<ScanResult, SourceError> {
         let has_results = |results: &&Results| results.matching(&request.matchers).next().is_some();
         let mut scanned = ScanResult::default();
@@ -106,8 +112,9 @@ impl SeriesSource for WithResults<'_> {
             if !self.results.iter().any(has_results) {
                 return stored.scan(request).await;
             }
-            let request = request.for_each_series();
-            scanned.add(stored.scan(&request).await?, &request);
+            let computation = request.computation.for_each_series();
+            let each = ScanRequest { computation, ..request.clone() };
+            scanned.add(stored.scan(&each).await?, &each.computation);
         }
         scanned.samples = self.added_to(scanned.samples, &request.selection())?;
         Ok(scanned)

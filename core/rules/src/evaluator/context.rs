@@ -11,8 +11,8 @@ use tracing::{Instrument, debug_span};
 use tributary_model::Tenant;
 use tributary_query::report::{QueryDescription, Requester, TARGET};
 use tributary_query::source::SourceError;
-use tributary_query::span_series::{Freshness, SpanSeries};
 use tributary_query::{Engine, POINT_BYTES};
+use tributary_reader::{Freshness, History, QueryOptions, QueryReads, Reader};
 use tributary_time::{Millis, Timestamp};
 
 use super::alertmanagers::Alertmanagers;
@@ -27,7 +27,7 @@ use crate::cluster::backfill::Outages;
 use crate::cluster::catalogue::Catalogue;
 use crate::cluster::document::Key;
 use crate::cluster::scheduled_group::ScheduledGroup;
-use crate::evaluation::{Correction, OwnMemory, Permits, Querier, Results};
+use crate::evaluation::{Correction, OwnMemory, Permits, Querier, Results, Stored};
 
 /// For each priority, how long the search for incidents may work on late data before it is
 /// throttled. The first is sized for the last hours of 1,000 services, and the second for the
@@ -60,7 +60,7 @@ pub(super) struct Context {
     pub(super) alertmanagers: Arc<Alertmanagers>,
     pub(super) metrics: Arc<RuleMetrics>,
     pub(super) catalogue: watch::Sender<Arc<Catalogue>>,
-    pub(super) source: SpanSeries,
+    pub(super) source: Reader,
     pub(super) positions: parking_lot::Mutex<BTreeMap<Key, Position>>,
     /// A summary of the watermarks, which changes when data has arrived or has become late. Rule
     /// groups that wait for data subscribe to it.
@@ -121,7 +121,7 @@ impl Context {
     pub(super) fn new(
         rules: Arc<Rules>,
         role: Role,
-        source: SpanSeries,
+        source: Reader,
         alertmanagers: Arc<Alertmanagers>,
         metrics: Arc<RuleMetrics>,
     ) -> Self {
@@ -138,7 +138,7 @@ impl Context {
             role,
             alertmanagers,
             catalogue: watch::Sender::new(rules.catalogue()),
-            source: source.with_max_points(max_samples),
+            source,
             positions: Default::default(),
             arrivals: watch::Sender::default(),
             began_at: rules.clock.now(),
@@ -204,6 +204,11 @@ impl Context {
         }
     }
 
+    /// Begins the reads of one query, which may have [`Context::max_points`].
+    pub(super) fn query(&self, options: QueryOptions) -> QueryReads {
+        self.source.query(QueryOptions { max_points: Some(self.max_points), ..options })
+    }
+
     /// Runs a read of `source` in a query slot, and with the memory limit of a query. `name`
     /// identifies the read, so that it counts as slow if it was slow the last time.
     pub(super) async fn read<T: Send>(
@@ -251,15 +256,17 @@ impl Context {
         absent: &Absent,
         origin: String,
     ) -> Querier {
-        let mut source = self.source.clone().not_awaiting(absent.not_awaited.clone());
-        // An old system's series have coarse buckets, and do not tell requests from other spans.
-        if scheduled.file == SLO_FILE {
-            source = source.without_old_series();
-        }
+        let is_slo = scheduled.file == SLO_FILE;
+        let options = QueryOptions {
+            history: if is_slo { History::OnlySpans } else { History::WithOldSeries },
+            not_awaited: absent.not_awaited.clone(),
+            needs_all_shards: false,
+            max_points: Some(self.max_points),
+        };
         Querier {
             engine: self.engine.clone(),
             tenant: scheduled.tenant.clone(),
-            stored: Some(source),
+            stored: Some(Stored { reader: self.source.clone(), options, shared: None }),
             recent: Vec::new(),
             is_in_memory: |_| false,
             permits: self.permits.clone(),

@@ -397,9 +397,10 @@ impl GroupTask {
         querier.recent = recent;
         if scheduled.file == SLO_FILE {
             let naming = &context.rules.options.naming;
-            querier.stored = querier.stored.map(|source| {
-                slo::sharing_windows(source, &scheduled.tenant, naming, &group.name, time)
-            });
+            let windows = slo::shared_windows(&scheduled.tenant, naming, &group.name, time);
+            if let Some((stored, (request, ranges))) = querier.stored.as_mut().zip(windows) {
+                stored.share_ranges(request, ranges);
+            }
             if are_complete && !has_failed {
                 querier.is_in_memory = slo::is_recorded;
             }

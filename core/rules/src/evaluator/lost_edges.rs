@@ -2,7 +2,7 @@
 //! producers stay open, so remote write and the search for incidents would wait for them for ever.
 
 use tributary_metadata::ClusterMetadata;
-use tributary_query::span_series::EdgeWatermark;
+use tributary_reader::EdgeWatermark;
 use tributary_time::Timestamp;
 
 use super::readiness::PATIENCE;

@@ -27,7 +27,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
-use tributary_query::span_series::SpanSeries;
+use tributary_reader::Reader;
 use tributary_runtime::{Shutdown, Task};
 
 pub use self::alertmanagers::Alertmanagers;
@@ -54,7 +54,7 @@ const MAX_INSPECTION_PAUSE: Duration = Duration::from_secs(3);
 pub struct EvaluatorService {
     pub rules: Arc<Rules>,
     /// The source that reads all shards of the cluster.
-    pub source: SpanSeries,
+    pub source: Reader,
     pub alertmanagers: Arc<Alertmanagers>,
     pub metrics: Arc<RuleMetrics>,
 }

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use tracing::warn;
 use tributary_model::Tenant;
 use tributary_query::source::SourceError;
+use tributary_reader::QueryOptions;
 
 use super::context::Context;
 use super::role::Deposed;
@@ -41,8 +42,9 @@ pub(super) async fn keep_thresholds(context: Arc<Context>) -> Result<(), Deposed
 async fn update_thresholds(context: &Context, tenant: &Tenant) -> Result<(), ThresholdsError> {
     let rules = &context.rules;
     let present = context.rules.thresholds(tenant);
+    let source = context.query(QueryOptions::only_spans());
     let derived =
-        derive_thresholds(&context.source, tenant, &rules.options.naming, &present, context.now());
+        derive_thresholds(&source, tenant, &rules.options.naming, &present, context.now());
     let derived = context.watch(tenant, "default thresholds of SLOs", Box::pin(derived)).await?;
     if derived != present {
         rules.save_thresholds(tenant, &derived).await?;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use tributary_proto::EdgeId;
 use tributary_query::source::MAX_HOLD;
-use tributary_query::span_series::{EdgeWatermark, Freshness};
+use tributary_reader::{EdgeWatermark, Freshness};
 use tributary_time::{Millis, Timestamp};
 
 /// How long an evaluation waits at most for data that is missing.

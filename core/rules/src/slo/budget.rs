@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use tributary_model::{Family, GRID_NS, METRIC_NAME, Metric, NESTED, Naming, Tenant};
-use tributary_query::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SourceError, SpanSource,
-};
+use tributary_query::Warning;
+use tributary_query::source::{AggregateOp, Aggregation, Grouping, SourceError};
 use tributary_query::{FineHistogram, FineHistograms, HistogramSum, Steps};
+use tributary_reader::{AggregateRequest, SampleFunction, SpanSource};
 use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
@@ -46,7 +46,7 @@ pub async fn budgets(
     objectives: &Objectives,
     service: Option<&str>,
     to: Timestamp,
-) -> Result<(Vec<Budget>, Vec<String>), SourceError> {
+) -> Result<(Vec<Budget>, Vec<Warning>), SourceError> {
     let buckets = naming.metric(&Family::Spans, Metric::Buckets);
     let service_label = service.map(|service| (&*naming.service, service));
     let matchers = [(METRIC_NAME, &*buckets), (NESTED, "")]

@@ -16,7 +16,7 @@ use tributary_time::Millis;
 
 pub use self::budget::{Budget, PERIOD, budgets};
 pub(crate) use self::rules::{
-    SILENT_GROUP, THRESHOLD_METRIC, is_recorded, rule_file, sharing_windows,
+    SILENT_GROUP, THRESHOLD_METRIC, is_recorded, rule_file, shared_windows,
 };
 pub(crate) use self::thresholds::{Thresholds, derive_thresholds};
 use crate::definition::{YamlError, read_yaml};

@@ -4,11 +4,9 @@
 use serde_json::{Value, json};
 use tributary_model::{Family, Metric, NESTED, Naming, Tenant};
 use tributary_query::Steps;
-use tributary_query::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction,
-};
-use tributary_query::span_series::SpanSeries;
-use tributary_selection::{MatchOp, Matcher};
+use tributary_query::source::Aggregation;
+use tributary_reader::{AggregateRequest, EvaluatorMetric, SampleFunction};
+use tributary_selection::Matcher;
 use tributary_time::{Millis, Timestamp};
 
 use super::{FAILED, Objective, Objectives, ServiceTargets, nanoseconds};
@@ -18,7 +16,7 @@ use crate::duration::{format_duration, parse_duration};
 pub(crate) const SILENT_GROUP: &str = "alerts without notifications";
 /// The metric with the default threshold of each service whose history has been examined. The
 /// evaluator provides it.
-pub(crate) const THRESHOLD_METRIC: &str = "slo:default_threshold:seconds";
+pub(crate) const THRESHOLD_METRIC: &str = EvaluatorMetric::DefaultThreshold.name();
 /// The size limit, in bytes, for the service names in the matcher of one SLO rule with a derived
 /// latency threshold. Further services get further rules.
 const LISTED_BYTES: usize = 4 << 10;
@@ -80,31 +78,26 @@ pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
         .expect("text can be encoded")
 }
 
-/// Wraps `source` so that the SLO rules of the rule group `group` share one read of the requests
-/// for all their burn rate windows.
-pub(crate) fn sharing_windows(
-    source: SpanSeries,
+/// The read of the requests that the SLO rules of the rule group `group` can share, with their burn
+/// rate windows. `None` for a rule group of alerts.
+pub(crate) fn shared_windows(
     tenant: &Tenant,
     naming: &Naming,
     group: &str,
     time: Timestamp,
-) -> SpanSeries {
-    let Some((.., windows)) = WINDOWS.iter().find(|(name, ..)| *name == group) else {
-        return source;
-    };
+) -> Option<(AggregateRequest, Vec<Millis>)> {
+    let (.., windows) = WINDOWS.iter().find(|(name, ..)| *name == group)?;
     let ranges = windows.iter().map(|window| parse_duration(window).expect("it is valid"));
-    let mut labels = vec![naming.service.clone(), naming.status.clone()];
-    labels.sort();
     let request = AggregateRequest {
         tenant: tenant.clone(),
-        matchers: vec![Matcher::new(NESTED, MatchOp::Equal, "").expect("it is no pattern")],
+        matchers: vec![Matcher::equal(NESTED, "")],
         steps: Steps { start: time, end: time, step: Millis::ONE },
         offset: Millis::ZERO,
         function: SampleFunction::Increase { range: Millis::ZERO },
-        aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(labels) }),
+        aggregation: Some(Aggregation::sum_by([&naming.service, &naming.status])),
         only_complete: true,
     };
-    source.sharing_ranges(request, ranges.collect())
+    Some((request, ranges.collect()))
 }
 
 /// Whether the built-in SLO rules record this metric. They read only its latest samples.

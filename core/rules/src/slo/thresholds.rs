@@ -4,11 +4,9 @@
 use std::collections::BTreeMap;
 
 use tributary_model::{Family, METRIC_NAME, Metric, NESTED, Naming, Tenant};
-use tributary_query::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SourceError,
-};
-use tributary_query::span_series::SpanSeries;
-use tributary_query::{Statistic, Steps};
+use tributary_query::source::{AggregateOp, Aggregation, Grouping, SourceError};
+use tributary_query::{Statistic, Steps, Warning};
+use tributary_reader::{AggregateRequest, QueryReads, SampleFunction};
 use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
@@ -35,7 +33,7 @@ const MAX_NAMES_BYTES: usize = 512 << 10;
 /// Derives each service's default SLO latency threshold from its last seven days. A threshold in
 /// `present` is kept while it still fits.
 pub(crate) async fn derive_thresholds(
-    source: &SpanSeries,
+    source: &QueryReads,
     tenant: &Tenant,
     naming: &Naming,
     present: &Thresholds,
@@ -77,7 +75,7 @@ pub(crate) async fn derive_thresholds(
 
 /// Reads the past latencies of a tenant's services up to `now`, to derive their SLO thresholds.
 struct History<'a> {
-    source: &'a SpanSeries,
+    source: &'a QueryReads,
     tenant: &'a Tenant,
     naming: &'a Naming,
     now: Timestamp,
@@ -113,7 +111,8 @@ impl History<'_> {
             only_complete: false,
         };
         let found = self.source.statistic(&request, Statistic::Quantile(0.99)).await?;
-        self.lacks_data |= found.as_ref().is_none_or(|found| !found.warnings.is_empty());
+        self.lacks_data |=
+            found.as_ref().is_none_or(|found| found.warnings.iter().any(Warning::is_incomplete));
         let Some(found) = found else { return Ok(BTreeMap::new()) };
         let steps = (hours * Millis::HOUR / step + 1) as usize;
         let rows = found.values.chunks(steps).zip(found.present.chunks(steps));

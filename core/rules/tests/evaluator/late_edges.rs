@@ -255,8 +255,7 @@ async fn edge_that_stays_away_holds_its_alerts_until_it_is_removed() {
     let tenant = Tenant::default();
     for (query, warnings) in [("failures", 1), ("requests:mean{service_name='cart'}", 0)] {
         let now = tributary_runtime::Clock::now(&*world.clock);
-        let answer =
-            engine.instant(&world.core.series, &tenant, query, now, &Params::default()).await;
+        let answer = engine.instant(&world.reads(), &tenant, query, now, &Params::default()).await;
         assert_eq!(answer.unwrap().warnings.len(), warnings, "{query}");
     }
 

@@ -275,7 +275,7 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
 
     let naming = Naming::default();
     let objectives = world.core.rules.objectives(&tenant).unwrap();
-    let (budgets, _) = slo::budgets(&world.core.series, &tenant, &naming, &objectives, None, START)
+    let (budgets, _) = slo::budgets(&world.reads(), &tenant, &naming, &objectives, None, START)
         .await
         .expect("reads");
     let pay_budgets = budgets.iter().filter(|budget| budget.service == "pay");
@@ -287,7 +287,7 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
     );
 
     let (mail_budgets, _) =
-        slo::budgets(&world.core.series, &tenant, &naming, &objectives, Some("mail"), START)
+        slo::budgets(&world.reads(), &tenant, &naming, &objectives, Some("mail"), START)
             .await
             .expect("reads");
     assert_eq!(mail_budgets, budgets[..2]);
@@ -376,7 +376,7 @@ async fn a_slow_service_gets_a_threshold_of_its_own_unless_one_is_given() {
     world.until(30).await;
     let objectives = world.core.rules.objectives(&tenant).unwrap();
     let (budgets, _) =
-        slo::budgets(&world.core.series, &tenant, &Naming::default(), &objectives, None, START)
+        slo::budgets(&world.reads(), &tenant, &Naming::default(), &objectives, None, START)
             .await
             .unwrap();
     let latency_budgets = budgets.iter().filter_map(|budget| {
@@ -412,7 +412,7 @@ async fn default_latency_objectives_alert_only_with_a_threshold_which_every_serv
     let objectives = world.core.rules.objectives(&tenant).unwrap();
     let naming = Naming::default();
     let (budgets, _) =
-        slo::budgets(&world.core.series, &tenant, &naming, &objectives, None, START).await.unwrap();
+        slo::budgets(&world.reads(), &tenant, &naming, &objectives, None, START).await.unwrap();
     assert_eq!(budgets.iter().filter(|budget| budget.objective.is_derived).count(), 300);
     assert_eq!(world.core.rules.unreadable(&tenant), [""; 0]);
 }

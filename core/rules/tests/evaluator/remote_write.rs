@@ -115,7 +115,7 @@ async fn assert_all_is_sent(world: &World, server: &Server, until_s: i64) {
         start: START,
         end,
     };
-    let stored = world.core.series.select(&selection).await.unwrap().series;
+    let stored = world.reads().select(&selection).await.unwrap().series;
     assert!(
         stored.iter().any(|series| !series.natives.is_empty()),
         "the rule has recorded histograms"

@@ -28,6 +28,7 @@ use tributary_proto::{
 };
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
+use tributary_reader::QueryReads;
 use tributary_rules::{
     AlertmanagerClient, AlertmanagerTarget, Author, FileChange, GroupStatus, Options,
 };
@@ -113,6 +114,10 @@ pub(crate) struct Spans {
 }
 
 impl World {
+    pub(crate) fn reads(&self) -> QueryReads {
+        self.core.series.query(Default::default())
+    }
+
     /// `groups` are the items of a rule file's list.
     pub(crate) async fn with(groups: &str) -> Self {
         Self::with_options(groups, Options::default()).await
@@ -290,7 +295,7 @@ impl World {
             start: Timestamp::EPOCH,
             end: self.clock.now(),
         };
-        let found = self.core.series.select(&selection).await.expect("reads").series;
+        let found = self.reads().select(&selection).await.expect("reads").series;
         assert!(found.len() <= 1, "{found:?}");
         let points = found.iter().flat_map(|series| series.times.iter().zip(&series.values));
         points.map(|(time, value)| (seconds(*time), (!value.is_nan()).then_some(*value))).collect()
@@ -341,7 +346,7 @@ impl World {
         let selection =
             Selection { tenant: Tenant::default(), matchers, start: Timestamp::EPOCH, end };
         let mut values = BTreeSet::new();
-        for series in self.core.series.select(&selection).await.expect("reads").series {
+        for series in self.reads().select(&selection).await.expect("reads").series {
             for (time, value) in series.points().filter(|(_, value)| !value.float().is_nan()) {
                 values.insert((
                     series.labels.clone(),

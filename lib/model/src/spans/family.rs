@@ -60,8 +60,7 @@ pub enum Metric {
     Sum,
     /// The `_bucket` series of the latency histogram.
     Buckets,
-    /// The latency as one native histogram, in seconds. Only a query that has its exact name gets
-    /// it.
+    /// The latency as one native histogram, in seconds. Lists of metric names do not show it.
     Native,
     /// The number of spans that were seen, without their weights. Only a query that has its exact
     /// name gets it.
@@ -193,7 +192,7 @@ impl Family {
         }
     }
 
-    /// The metrics that only a query with their exact name gets.
+    /// The metrics that lists of names do not show, and that a broad pattern such as `.+` leaves out.
     pub fn unlisted_metrics(&self) -> &'static [Metric] {
         if self.is_aggregate() {
             &[]

@@ -80,7 +80,8 @@ pub enum Cutover {
     /// Stored series are never taken for span metrics.
     #[default]
     Disabled,
-    /// Each service cuts over at its first span.
+    /// Each service cuts over when its spans have taken over from its old series. That is at its
+    /// first span if it sends all of them from then on.
     FirstSpan,
     /// Each service cuts over at this time, or at its first span if that is later.
     At(#[cfg_attr(feature = "schema", schemars(with = "i64"))] Timestamp),
@@ -113,7 +114,10 @@ impl MetricNames {
 
     /// Returns the views whose metric name prefix passes `is_wanted`, each with whether its
     /// namespace is the tenant's own.
-    fn views_in(&self, is_wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = (Naming, bool)> {
+    pub fn views_in(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> impl Iterator<Item = (Naming, bool)> {
         let own = self.namespaces.iter().map(|namespace| format!("{namespace}_"));
         let own = own.chain(self.bare.then(String::new)).map(|prefix| (prefix, true));
         let usual = NAMESPACES.map(|namespace| (format!("{namespace}_"), false));

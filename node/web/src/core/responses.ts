@@ -557,6 +557,11 @@ core: string,
 seconds: number, rows: number, bytes: number, };
 
 /**
+ * An operator of a read. Its children are the following operators that are one level deeper.
+ */
+export type OperatorReport = { depth: number, text: string, };
+
+/**
  * What a query has read, and where its time went. All times are in seconds.
  */
 export type QueryReport = { seconds: number, phases: { [key in Phase]?: number },
@@ -585,6 +590,11 @@ selector: string,
  * The number of the scan in the plan of a PromQL query.
  */
 scan?: number,
+/**
+ * The tree of operators to which the selector was resolved, from its root down. A large tree
+ * ends with an operator called "…".
+ */
+operators: Array<OperatorReport>,
 /**
  * What span metrics were read from: "aggregates", "label sets", "aggregates and label sets" or
  * "operation sums and label sets".

@@ -152,6 +152,8 @@ pub(crate) fn answers_are_complete(
 async fn ask(core: &CoreHandle, query: &str, time: Timestamp) -> Option<Value> {
     let engine = Engine::default();
     let tenant = Tenant::default();
-    let answer = engine.instant(&core.series, &tenant, query, time, &Params::default()).await;
+    let answer = engine
+        .instant(&core.series.query(Default::default()), &tenant, query, time, &Params::default())
+        .await;
     answer.ok().filter(|answer| answer.warnings.is_empty()).map(|answer| answer.value)
 }

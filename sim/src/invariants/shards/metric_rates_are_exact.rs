@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use tributary_model::{Labels, SampleValue};
-use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Steps, Value};
+use tributary_reader::Reader;
 use tributary_time::{Millis, Timestamp};
 
 use crate::invariants::{Violation, violated};
@@ -23,7 +23,7 @@ type Points = BTreeMap<(String, Timestamp), f64>;
 /// have sent. A reported loss may have taken a day's labels of samples that are there (decision
 /// 0084), so with `has_losses` only the deltas are checked.
 pub(crate) async fn metric_rates_are_exact(
-    source: SpanSeries,
+    source: Reader,
     held: &HeldMetrics,
     complete_to: Timestamp,
     has_losses: bool,
@@ -111,7 +111,7 @@ fn is_in_range(time: Timestamp, end: Timestamp, range: Millis) -> bool {
 }
 
 async fn answer(
-    source: &SpanSeries,
+    source: &Reader,
     query: &str,
     label: &str,
     steps: Steps,
@@ -119,7 +119,8 @@ async fn answer(
     let tenant = metrics_tenant();
     let engine = Engine::default();
     let params = Params::default();
-    let answered = match engine.range(source, &tenant, query, steps, &params).await {
+    let source = source.query(Default::default());
+    let answered = match engine.range(&source, &tenant, query, steps, &params).await {
         Ok(answered) if answered.warnings.is_empty() => answered,
         Ok(answered) => return violated(NAME, format!("{query} warns {:?}", answered.warnings)),
         Err(error) => return violated(NAME, format!("{query} fails: {error}")),

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 
 use tributary_model::Tenant;
 use tributary_oracle::Series;
-use tributary_query::source::SeriesSource;
-use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
+use tributary_reader::Reader;
 use tributary_time::Timestamp;
 
 use crate::invariants::{Violation, violated};
@@ -20,7 +19,7 @@ const COUNTS: [&str; 3] = ["calls_total", "latency_count", "latency_bucket{le=\"
 /// Checks that the counters which PromQL returns at `time` equal `exact`. All windows of `exact`
 /// must be over and complete by then.
 pub(crate) async fn promql_agrees(
-    source: SpanSeries,
+    source: Reader,
     exact: &Tally,
     time: Timestamp,
 ) -> Result<(), Violation> {
@@ -64,14 +63,15 @@ pub(crate) async fn promql_agrees(
 }
 
 async fn answer(
-    source: &dyn SeriesSource,
+    source: &Reader,
     tenant: &str,
     query: &str,
     time: Timestamp,
 ) -> Result<BTreeMap<Series, f64>, Violation> {
     let tenant_id = Tenant::new(tenant).expect("valid");
     let engine = Engine::default();
-    let answered = engine.instant(source, &tenant_id, query, time, &Params::default()).await;
+    let source = source.query(Default::default());
+    let answered = engine.instant(&source, &tenant_id, query, time, &Params::default()).await;
     let answered = match answered {
         Ok(answered) if answered.warnings.is_empty() => answered,
         Ok(answered) => return violated(NAME, format!("{query} warns {:?}", answered.warnings)),

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use tributary_model::Tenant;
 use tributary_oracle::{BOUNDS_MS, Counter, Covered, Delta, Series, Timeline, WINDOW_MS};
-use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Steps, Value};
+use tributary_reader::Reader;
 use tributary_store::TimeRange;
 use tributary_time::{Millis, Timestamp};
 
@@ -50,7 +50,7 @@ type Points<T> = BTreeMap<([String; 4], Timestamp), T>;
 /// Queries each measure once, with random steps and ranges, and checks the results against
 /// `expected`.
 pub(crate) async fn rates_are_exact(
-    source: SpanSeries,
+    source: Reader,
     expected: &ExpectedRates,
     tenant: &str,
 ) -> Result<(), Violation> {
@@ -172,7 +172,7 @@ impl Measure {
 }
 
 async fn answer(
-    source: &SpanSeries,
+    source: &Reader,
     tenant: &str,
     query: &str,
     steps: Steps,
@@ -180,7 +180,8 @@ async fn answer(
     let tenant = Tenant::new(tenant).expect("valid");
     let engine = Engine::default();
     let params = Params::default();
-    let answered = match engine.range(source, &tenant, query, steps, &params).await {
+    let source = source.query(Default::default());
+    let answered = match engine.range(&source, &tenant, query, steps, &params).await {
         Ok(answered) if answered.warnings.is_empty() => answered,
         Ok(answered) => return violated(NAME, format!("{query} warns {:?}", answered.warnings)),
         Err(error) => return violated(NAME, format!("{query} fails: {error}")),

@@ -44,7 +44,7 @@ pub fn all() -> anyhow::Result<Vec<TargetSeeds>> {
         ("span_names", crate::span_names::seeds()),
         ("link_frames", requests::link_frames()),
         ("backup_objects", tributary_backup::fuzzing::seeds()),
-        ("query_messages", tributary_query::span_series::fuzzing::seeds()),
+        ("query_messages", tributary_reader::fuzzing::seeds()),
     ])
 }
 
@@ -144,7 +144,7 @@ mod tests {
                 "sign_in" => tributary_oidc::fuzzing::check,
                 "span_names" => crate::span_names::check,
                 "link_frames" => link_frames::check,
-                "query_messages" => tributary_query::span_series::fuzzing::check,
+                "query_messages" => tributary_reader::fuzzing::check,
                 other => panic!("{other} has seeds and no target"),
             };
             for seed in &seeds {

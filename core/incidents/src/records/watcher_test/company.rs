@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use async_trait::async_trait;
 use tributary_model::PeerKind;
-use tributary_query::Node;
 use tributary_query::source::SourceError;
+use tributary_reader::Node;
 use tributary_time::{Millis, Timestamp};
 
 use crate::timeline::every;

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use tributary_model::Labels;
 
 use self::deviation::Deviation;
-pub(crate) use self::row::AggregateRow;
+pub use self::row::AggregateRow;
 use super::frame::{Columns, Frame};
 use super::key::KeyOf;
 use super::meter::Meter;

@@ -11,7 +11,7 @@ use crate::source::AggregateOp;
 
 /// The aggregate of some series at each evaluation time, to which more can be added.
 #[derive(Clone, Debug)]
-pub(crate) struct AggregateRow {
+pub struct AggregateRow {
     /// For each step, the number of series that have a value.
     counts: Box<[u32]>,
     cells: Cells,
@@ -30,7 +30,7 @@ enum Cells {
 }
 
 impl AggregateRow {
-    pub(crate) fn new(op: AggregateOp, steps: usize) -> Self {
+    pub fn new(op: AggregateOp, steps: usize) -> Self {
         let cells = match op {
             AggregateOp::Count => Cells::Count,
             AggregateOp::Min => Cells::Extremes(vec![f64::NAN; steps].into(), Ordering::Less),
@@ -44,7 +44,7 @@ impl AggregateRow {
     }
 
     /// The number of points that would take as much memory as the cells of a row.
-    pub(crate) fn points(op: AggregateOp, steps: usize) -> usize {
+    pub fn points(op: AggregateOp, steps: usize) -> usize {
         let value_bytes = match op {
             AggregateOp::Count => 0,
             AggregateOp::Min | AggregateOp::Max => size_of::<f64>(),
@@ -54,7 +54,7 @@ impl AggregateRow {
     }
 
     /// Adds the values of one series.
-    pub(crate) fn add(&mut self, values: &[f64], present: &[bool]) {
+    pub fn add(&mut self, values: &[f64], present: &[bool]) {
         for (count, present) in self.counts.iter_mut().zip(present) {
             *count = count.saturating_add(u32::from(*present));
         }
@@ -76,7 +76,7 @@ impl AggregateRow {
 
     /// Writes the aggregate of each step to `values`, and marks the steps that have one in
     /// `present`.
-    pub(crate) fn finish(&self, values: &mut [f64], present: &mut [bool]) {
+    pub fn finish(&self, values: &mut [f64], present: &mut [bool]) {
         for (step, count) in self.counts.iter().enumerate().filter(|(_, count)| **count > 0) {
             present[step] = true;
             values[step] = match &self.cells {
@@ -89,7 +89,7 @@ impl AggregateRow {
     }
 
     /// Encodes the row as `query.proto` describes.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
         for (step, count) in self.counts.iter().enumerate() {
             w.varint_u64(u64::from(*count));
@@ -106,7 +106,7 @@ impl AggregateRow {
     }
 
     /// Adds an encoded row with the same operator and steps.
-    pub(crate) fn add_encoded(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
+    pub fn add_encoded(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
         let mut r = Reader::new(bytes);
         for (step, count) in self.counts.iter_mut().enumerate() {
             let more = u32::try_from(r.varint()?).map_err(|_| DecodeError::Bad("count"))?;

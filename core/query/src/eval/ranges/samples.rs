@@ -86,7 +86,7 @@ impl Samples {
     }
 }
 
-pub(crate) fn is_stale(value: f64) -> bool {
+pub fn is_stale(value: f64) -> bool {
     value.to_bits() == SampleValue::STALE_BITS
 }
 

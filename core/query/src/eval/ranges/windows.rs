@@ -2,12 +2,11 @@
 
 use std::ops::Range;
 
-use tributary_model::WindowEnd;
-use tributary_store::{RetentionCutoffs, Tier};
 use tributary_time::{Millis, Timestamp};
 
 use super::samples::Samples;
 use crate::plan::Scan;
+use crate::rollups::Rollups;
 use crate::steps::Steps;
 
 /// The samples `from..until` of a series, which are those in the time range
@@ -32,10 +31,10 @@ pub(crate) struct SelectorRanges {
     /// their own.
     pub(crate) at: Option<Timestamp>,
     pub(crate) length: Millis,
-    /// The retention cutoffs, before which series of deltas have a sample only for each minute or
+    /// The times before which series of deltas have a sample only for each minute or
     /// hour. A range that lies between two such samples gets the earlier one, instead of being
     /// empty.
-    pub(crate) cutoffs: RetentionCutoffs,
+    pub(crate) rollups: Rollups,
 }
 
 impl SelectorRanges {
@@ -46,7 +45,7 @@ impl SelectorRanges {
             offset: scan.offset,
             at: scan.at,
             length,
-            cutoffs: RetentionCutoffs::default(),
+            rollups: Rollups::default(),
         }
     }
 
@@ -83,21 +82,10 @@ impl SelectorRanges {
             let is_in_rollup = from == until
                 && complete_to.is_some()
                 && until > 0
-                && rollup_before(ranges.cutoffs, end) == Some(times[until - 1]);
+                && ranges.rollups.end_before(end) == Some(times[until - 1]);
             SampleRange { start, end, from: from - usize::from(is_in_rollup), until }
         })
     }
-}
-
-/// Rounds `time` down to the minute or hour if the deltas of that time are rolled up to minutes or
-/// hours. That is the end of the latest rollup. Returns `None` if they are not rolled up.
-pub(crate) fn rollup_before(cutoffs: RetentionCutoffs, time: Timestamp) -> Option<Timestamp> {
-    let width = match cutoffs.tier(WindowEnd::at(time))? {
-        Tier::Raw => return None,
-        Tier::Minutes => Millis::MINUTE,
-        Tier::Hours => Millis::HOUR,
-    };
-    Some(time.floor(width))
 }
 
 #[cfg(test)]

@@ -146,7 +146,8 @@ impl RuleFill<'_> {
                 start: steps.start - Millis::ONE,
                 end: steps.end,
             };
-            let found = context.read(tenant, &rule.name, context.source.select(&selection)).await;
+            let source = context.query(Default::default());
+            let found = context.read(tenant, &rule.name, source.select(&selection)).await;
             for series in found.map_err(Error::from)?.series {
                 let points = series.points().collect();
                 stored.insert(series.labels, points);

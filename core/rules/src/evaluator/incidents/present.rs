@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tributary_incidents::{Gap, Present, STEP};
 use tributary_metadata::EdgeMember;
 use tributary_query::source::MAX_HOLD;
-use tributary_query::span_series::Freshness;
+use tributary_reader::Freshness;
 use tributary_time::{Millis, Timestamp};
 
 /// How far the search for incidents stays behind the edges' watermarks: one more flush. An SDK
@@ -71,7 +71,7 @@ pub(super) fn present(
 mod tests {
     use tributary_proto::EdgeId;
     use tributary_proto::link::Levels;
-    use tributary_query::span_series::EdgeWatermark;
+    use tributary_reader::EdgeWatermark;
 
     use super::*;
 

@@ -12,7 +12,7 @@ use tributary_incidents::{Present, Priority, Progress, Reader, STEP, Watcher};
 use tributary_metadata::DocumentChanges;
 use tributary_model::{FeedKind, Tenant};
 use tributary_query::source::SourceError;
-use tributary_query::span_series::EdgeWatermark;
+use tributary_reader::{EdgeWatermark, QueryOptions};
 use tributary_runtime::poll_off_runtime;
 use tributary_time::{Millis, Timestamp};
 
@@ -245,12 +245,10 @@ impl IncidentTask {
             Work::CheckHistory(_) => true,
             Work::Replay(_) => false,
         };
-        let mut source = context.source.clone();
         // Without a gap, the services of a shard that has been lost since would seem to have
         // stopped.
-        if self.has_all_shards {
-            source = source.needing_all_shards();
-        }
+        let needs_all_shards = self.has_all_shards;
+        let source = context.query(QueryOptions { needs_all_shards, ..QueryOptions::only_spans() });
         let reader = Reader {
             source: &source,
             tenant,
@@ -262,7 +260,7 @@ impl IncidentTask {
         let (origin, reads): (_, BoxFuture<'_, Result<(), SourceError>>) = match work {
             Work::Follow(present) => ("incidents", Box::pin(watcher.follow(&reader, present))),
             Work::CheckHistory(priority) => {
-                let revision = source.history_revision(tenant);
+                let revision = context.source.history_revision(tenant);
                 let check = watcher.check_history(&reader, priority, revision, now);
                 ("late data for incidents", Box::pin(check))
             }

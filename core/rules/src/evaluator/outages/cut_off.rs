@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tributary_model::{Feed, FeedKind, Labels, Tenant, rfc3339};
-use tributary_query::span_series::EdgeWatermark;
+use tributary_reader::EdgeWatermark;
 use tributary_time::{Millis, Timestamp};
 
 use crate::definition::ALERT_NAME;

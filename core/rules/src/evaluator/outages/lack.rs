@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_query::span_series::EdgeWatermark;
+use tributary_reader::EdgeWatermark;
 use tributary_time::Millis;
 
 use crate::cluster::backfill::{Backfill, Outages};

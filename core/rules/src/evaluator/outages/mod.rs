@@ -13,7 +13,7 @@ mod cut_off;
 mod healing;
 mod lack;
 
-use tributary_query::span_series::EdgeWatermark;
+use tributary_reader::EdgeWatermark;
 use tributary_time::{Millis, Timestamp};
 
 pub(super) use self::cut_off::watch_edges;

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use tributary_prometheus::{SeriesPoints, divide_into_requests};
 use tributary_proto::EdgeId;
 use tributary_query::source::{Selection, Series, SeriesSource, SourceError};
-use tributary_query::span_series::{EdgeWatermark, FedSeries};
+use tributary_reader::{EdgeWatermark, FedSeries, QueryOptions, Selector};
 use tributary_runtime::MAX_CLOCK_OFFSET;
 use tributary_time::{Millis, Timestamp};
 
@@ -133,14 +133,9 @@ impl TargetTask {
         }
         let is_awaited = |edge: &&EdgeWatermark| {
             let views = context.rules.views(&target.tenant);
-            let feeds = |selector: &Vec<_>| {
-                !FedSeries::select(
-                    &edge.feed,
-                    &target.tenant,
-                    selector,
-                    &views.naming_for(selector),
-                )
-                .is_empty()
+            let feeds = |matchers: &Vec<_>| {
+                let selector = Selector::new(matchers, &views);
+                !FedSeries::select(&edge.feed, &target.tenant, &selector).is_empty()
             };
             Delay::for_edge(edge, &freshness) != Delay::Late || target.selectors.iter().any(feeds)
         };
@@ -232,7 +227,8 @@ impl TargetTask {
     ) -> Result<Vec<SeriesPoints>, SourceError> {
         let limit = self.context.max_points;
         let mut points = 0;
-        let source = self.context.source.clone().not_awaiting(late_edges.clone());
+        let not_awaited = late_edges.clone();
+        let source = self.context.query(QueryOptions { not_awaited, ..QueryOptions::default() });
         let mut by_labels = BTreeMap::new();
         for matchers in &self.sender.target.selectors {
             let selection = Selection {
@@ -242,8 +238,8 @@ impl TargetTask {
                 end,
             };
             let mut found = source.select(&selection).await?;
-            if let Some(warning) = found.warnings.pop() {
-                return Err(SourceError::Store(warning));
+            if let Some(warning) = found.warnings.iter().rfind(|warning| warning.is_incomplete()) {
+                return Err(SourceError::Store(warning.to_string()));
             }
             // A request has the buckets of each repetition of a histogram.
             points += found.series.iter().map(Series::written_size).sum::<usize>();

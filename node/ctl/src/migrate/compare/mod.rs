@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tributary_http_client::Request;
 use tributary_model::{Cutover, Labels, METRIC_NAME, MetricNames, MetricViews};
 use tributary_query::Steps;
-use tributary_query::span_series::Views;
+use tributary_reader::Views;
 use tributary_time::{Millis, Timestamp};
 
 use self::queries::{Query, Variables};
@@ -99,7 +99,7 @@ pub(super) async fn run(args: &CompareArgs) -> Result<u8> {
         new: Server::core(&args.core, &[])?,
         steps,
         criteria: Criteria {
-            views: Views { of_tenant: tenant_views, ..Views::default() },
+            views: Views { tenant: tenant_views, ..Views::default() },
             tolerance: args.tolerance / 100.0,
         },
     };

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
-use tributary_model::{Family, Labels};
+use tributary_model::Labels;
 use tributary_query::selectors;
-use tributary_query::span_series::Views;
-use tributary_store::MetricSelector;
+use tributary_reader::{Selector, Views};
 
 /// The relative difference up to which two values count as equal.
 const ROUNDING: f64 = 1e-6;
@@ -114,10 +113,8 @@ pub(super) fn with_classic_buckets(query: &str) -> Option<String> {
 }
 
 fn reads_span_metrics(query: &str, views: &Views) -> bool {
-    selectors(query).unwrap_or_default().iter().any(|selector| {
-        let naming = views.naming_for(selector);
-        !MetricSelector::new(selector, &naming).metrics(&Family::Spans).is_empty()
-    })
+    let selectors = selectors(query).unwrap_or_default();
+    selectors.iter().any(|matchers| Selector::new(matchers, views).may_have_old_series())
 }
 
 fn label_names(graph: &Graph) -> BTreeSet<&str> {
@@ -225,10 +222,8 @@ mod tests {
     fn only_span_metrics_have_known_reasons_to_differ() {
         let names = MetricNames { namespaces: vec!["requests".into()], ..Default::default() };
         let tenant_views = MetricViews { names, ..Default::default() };
-        let criteria = &Criteria {
-            views: Views { of_tenant: tenant_views, ..Views::default() },
-            tolerance: 0.1,
-        };
+        let criteria =
+            &Criteria { views: Views { tenant: tenant_views, ..Views::default() }, tolerance: 0.1 };
         let calls = "rate(traces_span_metrics_calls_total[5m])";
         let old =
             graph(&[(&[("instance", "a")], &[4.0, 6.0]), (&[("instance", "b")], &[5.0, 5.0])]);

@@ -5,7 +5,7 @@ use std::f64::consts::TAU;
 
 use tributary_incidents::{STEP, Target};
 use tributary_model::PeerKind;
-use tributary_query::Node;
+use tributary_reader::Node;
 use tributary_time::Millis;
 use tributary_traffic::Rng;
 

@@ -12,8 +12,8 @@ use tributary_incidents::{
     Aggregates, Names, Period, Query, Row, STEP, Slice, Target, Targets, Totals,
 };
 use tributary_model::PeerKind;
-use tributary_query::Node;
 use tributary_query::source::SourceError;
+use tributary_reader::Node;
 use tributary_time::{Millis, Timestamp};
 
 /// The time at which each scenario begins: Monday, 5 January 2026, 00:00 UTC.
