@@ -6,18 +6,23 @@
 mod aggregates;
 mod cost;
 mod cutover;
+mod deletion;
 mod equal_labels;
 mod expectations;
 mod expected;
 mod history;
 mod memory;
+mod migrations;
 mod other_metrics;
+mod patterns;
+mod pays_once;
 mod properties;
 mod quantiles;
 mod question;
 mod rates;
 mod samples;
 mod shared_ranges;
+mod takeover;
 mod views;
 
 use std::collections::BTreeMap;
