@@ -67,22 +67,35 @@ pub(crate) async fn run(PlanArgs { query, from, to, step, tenant_args }: PlanArg
     Ok(())
 }
 
-/// Formats a query's plan: one line for each step, and below each scan what it has read.
+/// Formats a query's plan: one line for each step. Below each scan are the operators that its
+/// selector was resolved to, and what they have read.
 fn lines(stats: &Value) -> Vec<String> {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let reads = list(&stats["report"]["reads"]);
     let mut lines = Vec::new();
     for step in list(&stats["plan"]) {
-        let indent = "  ".repeat(step["depth"].as_u64().unwrap_or(0) as usize);
-        lines.push(format!("{indent}{}", step["text"].as_str().unwrap_or_default()));
+        let indent = indentation(&step);
+        lines.push(format!("{indent}{}", text(&step)));
         let is_own = |read: &&Value| read["scan"].is_number() && read["scan"] == step["scan"];
         if let Some(read) = reads.iter().find(is_own) {
+            for operator in list(&read["operators"]) {
+                lines.push(format!("{indent}  | {}{}", indentation(&operator), text(&operator)));
+            }
             lines.push(format!("{indent}  > {}", summary(read)));
             lines.extend(read["reason"].as_str().map(|reason| format!("{indent}  > {reason}")));
         }
     }
     lines.push(format!("In all: {}", summary(&stats["report"])));
     lines
+}
+
+/// The indentation of a step or an operator.
+fn indentation(node: &Value) -> String {
+    "  ".repeat(node["depth"].as_u64().unwrap_or(0) as usize)
+}
+
+fn text(node: &Value) -> &str {
+    node["text"].as_str().unwrap_or_default()
 }
 
 /// Formats the statistics of one read, or of a whole query, as a line: its duration, the values
@@ -96,4 +109,21 @@ fn summary(read: &Value) -> String {
     parts.push(format!("{} from the tables", size(count("bytes"))));
     parts.push(format!("{} from memory", size(count("headBytes"))));
     parts.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn operators_are_indented_below_their_scan() {
+        let operators = json!([{ "depth": 0, "text": "union" }, { "depth": 1, "text": "leaf" }]);
+        let stats = json!({
+            "plan": [{ "depth": 0, "text": "abs" }, { "depth": 1, "text": "scan up", "scan": 1 }],
+            "report": { "reads": [{ "scan": 1, "operators": operators }] },
+        });
+        assert_eq!(lines(&stats)[..4], ["abs", "  scan up", "    | union", "    |   leaf"]);
+    }
 }

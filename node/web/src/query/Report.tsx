@@ -20,6 +20,11 @@ export function Report({ report, plan }: { report: QueryReport; plan?: PlanStep[
         <div class="report-read">
           {plan && read.scan && `[${read.scan}] `}
           <code>{read.selector}</code>
+          {read.operators.length > 0 && (
+            <pre class="report-plan" aria-label="Operators">
+              {read.operators.map((operator) => `${"  ".repeat(operator.depth)}${operator.text}\n`)}
+            </pre>
+          )}
           <p>{[...readSentences(read), timeSentence(read)].join(" ")}</p>
           {advice(read) && <p class={read.label ? "message" : "muted"}>{advice(read)}</p>}
         </div>
