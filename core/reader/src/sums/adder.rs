@@ -17,6 +17,9 @@ use crate::active_ranges::{ActiveRange, ActiveRanges};
 /// The maximum number of steps for which fine buckets are added without a memory check. With more,
 /// the buckets of one window can take megabytes.
 const MAX_UNCHECKED_STEPS: usize = 1024;
+/// So many windows of a group mostly lie within the idle time. Then only the first and the last of
+/// them decide when the group has samples.
+const NEAR_WINDOWS: usize = 64;
 
 /// Facts about the data that was read, from which the warnings and infos of a response are derived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -268,8 +271,12 @@ impl WindowVisitor for Adder<'_> {
 
     fn counts(&mut self, layout: &Arc<Layout>, windows: WindowCounts<'_>) {
         let window = layout.window_width();
-        let filled = windows.ends.iter().zip(windows.counts).filter(|(_, count)| **count > 0);
-        self.active_ranges.add_all(window, filled.map(|(end, _)| end.timestamp()));
+        for (ends, counts) in
+            windows.ends.chunks(NEAR_WINDOWS).zip(windows.counts.chunks(NEAR_WINDOWS))
+        {
+            let filled = ends.iter().zip(counts).filter(|(_, count)| **count > 0);
+            self.active_ranges.add_all(window, filled.map(|(end, _)| end.timestamp()));
+        }
         if self.only_counts {
             return;
         }
@@ -291,6 +298,12 @@ impl WindowVisitor for Adder<'_> {
         let ranges = &*self.sources[0].ranges;
         let sums = self.single.as_mut().unwrap_or(&mut self.outputs[self.output]);
         let mut cells = sums.cells(window);
+        if let Some(lookup) = ranges.lookup() {
+            for (end, count) in windows.ends.iter().zip(counts) {
+                cells.add(0, &lookup.steps_of(end.timestamp()), (*count).into());
+            }
+            return;
+        }
         let mut steps = 0..0;
         for (end, count) in windows.ends.iter().zip(counts) {
             steps = ranges.steps_of(end.timestamp(), &steps);

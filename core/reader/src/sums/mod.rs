@@ -34,6 +34,7 @@ mod rebucketing;
 pub(crate) mod request;
 pub(crate) mod scan;
 pub(crate) mod shared;
+mod step_lookup;
 mod step_ranges;
 mod table;
 mod top_k;

@@ -1,10 +1,12 @@
 //! The windows that each step of a query covers (decision 0074).
 
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use tributary_query::pushdown::as_of;
 use tributary_time::{Millis, Timestamp};
 
+use super::step_lookup::StepLookup;
 use crate::active_ranges::ActiveRange;
 use crate::boundaries::Boundaries;
 use crate::span_source::{AggregateRequest, SampleFunction};
@@ -26,6 +28,7 @@ pub(super) struct StepRanges {
     /// The requested length of each step's range. It is only kept for `rate` and `increase`, and
     /// only if some range is shorter than its last window. Otherwise it is empty.
     requested: Vec<Millis>,
+    lookup: OnceLock<Option<StepLookup>>,
 }
 
 /// The number of timestamps that [`count_before`] compares directly before it falls back to a
@@ -67,7 +70,17 @@ impl StepRanges {
         }
         let has_empty_ranges = firsts.iter().zip(&lasts).any(|(first, last)| first == last);
         let lengths = firsts.iter().zip(&lasts).map(|(first, last)| *last - *first).collect();
-        StepRanges { boundaries, function, firsts, lasts, lengths, has_empty_ranges, requested }
+        let lookup = OnceLock::new();
+        StepRanges {
+            boundaries,
+            function,
+            firsts,
+            lasts,
+            lengths,
+            has_empty_ranges,
+            requested,
+            lookup,
+        }
     }
 
     /// Excludes the windows up to `time` from all ranges. Rates are still divided by the original
@@ -91,6 +104,16 @@ impl StepRanges {
         } else {
             start..count_before(&self.firsts, end, near.end)
         }
+    }
+
+    /// A faster replacement for [`Self::steps_of`], if the steps are close enough to each other.
+    pub(super) fn lookup(&self) -> Option<&StepLookup> {
+        let lookup = self.lookup.get_or_init(|| {
+            let is_cumulative = self.function.is_latest();
+            (!is_cumulative)
+                .then(|| StepLookup::new(&self.firsts, &self.lasts, self.boundaries.window))?
+        });
+        lookup.as_ref()
     }
 
     /// Whether the window with this end, and all earlier ones, add to no step.

@@ -39,6 +39,34 @@ pub(super) fn unpack(
     })
 }
 
+/// Appends the integers that [`unpack`] returns to `out`. It is faster for small ones, of which eight
+/// fit in one word.
+pub(super) fn unpack_into(
+    packed: &[u8],
+    mut indexes: std::ops::Range<usize>,
+    least: u64,
+    width: u32,
+    out: &mut Vec<u64>,
+) {
+    out.reserve(indexes.len());
+    if width <= 8 && indexes.start.is_multiple_of(8) {
+        let mask = (1 << width) - 1;
+        while indexes.len() >= 8
+            && let Some(word) = packed[indexes.start / 8 * width as usize..].first_chunk()
+        {
+            let mut word = u64::from_le_bytes(*word);
+            let values: [u64; 8] = std::array::from_fn(|_| {
+                let value = least.wrapping_add(word & mask);
+                word >>= width;
+                value
+            });
+            out.extend_from_slice(&values);
+            indexes.start += 8;
+        }
+    }
+    out.extend(unpack(packed, indexes, least, width));
+}
+
 #[cold]
 fn padded(bytes: &[u8]) -> [u8; 16] {
     let mut word = [0; 16];
@@ -57,7 +85,7 @@ mod tests {
         #[test]
         fn values_of_any_width_round_trip(
             values in vec(any::<u64>(), 0..70),
-            width in 1..=64u32,
+            width in prop_oneof![1..=8u32, 1..=64u32],
             least in any::<u64>(),
         ) {
             let least = least >> 1 >> (width - 1);
@@ -68,7 +96,11 @@ mod tests {
                 .collect();
             let packed = pack(&values, least, width);
             prop_assert_eq!(packed.len(), bytes(values.len(), width));
-            prop_assert!(unpack(&packed, 0..values.len(), least, width).eq(values));
+            for first in [0, 3, 8].map(|first| values.len().min(first)) {
+                let mut found = Vec::new();
+                unpack_into(&packed, first..values.len(), least, width, &mut found);
+                prop_assert_eq!(&found, &values[first..]);
+            }
         }
     }
 }

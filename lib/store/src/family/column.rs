@@ -143,7 +143,7 @@ pub(super) fn read_part(
             }
             let packed = r.rest();
             r.raw(bits::bytes(len, bit_width))?;
-            column.extend(bits::unpack(packed, wanted, min, bit_width));
+            bits::unpack_into(packed, wanted, min, bit_width, column);
         }
         SPARSE => {
             let nonzero = usize::try_from(r.varint()?).unwrap_or(usize::MAX);
