@@ -78,22 +78,24 @@ impl ActiveRanges {
         }
     }
 
-    /// Adds windows of one resolution, in ascending order.
+    /// Adds windows or sums of one resolution, in ascending order. Each is given by the ends of its
+    /// first and its last window.
     pub(crate) fn add_all(
         &mut self,
         window: Millis,
-        ends: impl DoubleEndedIterator<Item = Timestamp> + Clone,
+        ends: impl DoubleEndedIterator<Item = (Timestamp, Timestamp)> + Clone,
     ) {
-        let Some(first) = ends.clone().next() else { return };
-        let Some(last) = ends.clone().next_back() else { return };
+        let Some((first, _)) = ends.clone().next() else { return };
+        let Some((_, last)) = ends.clone().next_back() else { return };
         let is_near =
             |earlier: Timestamp, later: Timestamp| later.abs_diff(earlier) <= self.max_gap;
-        let is_one_run = is_near(first, last) || ends.clone().is_sorted_by(|a, b| is_near(*a, *b));
+        let is_one_run =
+            is_near(first, last) || ends.clone().is_sorted_by(|a, b| is_near(a.1, b.0));
         if self.deleted.is_empty() && is_one_run {
             self.add(window, first, last);
         } else {
-            for end in ends {
-                self.add(window, end, end);
+            for (first, last) in ends {
+                self.add(window, first, last);
             }
         }
     }

@@ -271,11 +271,12 @@ impl WindowVisitor for Adder<'_> {
 
     fn counts(&mut self, layout: &Arc<Layout>, windows: WindowCounts<'_>) {
         let window = layout.window_width();
-        for (ends, counts) in
-            windows.ends.chunks(NEAR_WINDOWS).zip(windows.counts.chunks(NEAR_WINDOWS))
-        {
-            let filled = ends.iter().zip(counts).filter(|(_, count)| **count > 0);
-            self.active_ranges.add_all(window, filled.map(|(end, _)| end.timestamp()));
+        let rows = windows.ends.len();
+        for first in (0..rows).step_by(NEAR_WINDOWS) {
+            let near = windows.part(first..rows.min(first + NEAR_WINDOWS));
+            let filled = (0..near.ends.len()).filter(|row| near.counts[*row] > 0);
+            let times = |row: usize| (near.firsts[row].timestamp(), near.ends[row].timestamp());
+            self.active_ranges.add_all(window, filled.map(times));
         }
         if self.only_counts {
             return;
@@ -284,14 +285,12 @@ impl WindowVisitor for Adder<'_> {
         // Windows before the first range only determine when the group has samples.
         let ranges = &self.sources[0].ranges;
         let first = windows.ends.partition_point(|end| ranges.is_before_all(end.timestamp()));
-        let spans = &windows.spans[first..];
-        let counts = &windows.counts[first..];
-        let windows = WindowCounts { ends: &windows.ends[first..], spans, counts };
+        let windows = windows.part(first..rows);
         if windows.ends.is_empty() {
             return;
         }
         if !self.table.has_only_calls() {
-            windows.for_each(|end, delta| self.add(layout, end.timestamp(), delta));
+            windows.for_each(|_, end, delta| self.add(layout, end.timestamp(), delta));
             return;
         }
         self.allocate_output();
@@ -299,13 +298,13 @@ impl WindowVisitor for Adder<'_> {
         let sums = self.single.as_mut().unwrap_or(&mut self.outputs[self.output]);
         let mut cells = sums.cells(window);
         if let Some(lookup) = ranges.lookup() {
-            for (end, count) in windows.ends.iter().zip(counts) {
+            for (end, count) in windows.ends.iter().zip(windows.counts) {
                 cells.add(0, &lookup.steps_of(end.timestamp()), (*count).into());
             }
             return;
         }
         let mut steps = 0..0;
-        for (end, count) in windows.ends.iter().zip(counts) {
+        for (end, count) in windows.ends.iter().zip(windows.counts) {
             steps = ranges.steps_of(end.timestamp(), &steps);
             if !steps.is_empty() {
                 cells.add(0, &steps, (*count).into());

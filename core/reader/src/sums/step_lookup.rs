@@ -1,8 +1,8 @@
 //! Finds the steps to which a window adds, without a search.
 //!
-//! A day of windows at steps of two minutes is too fine for the store's sums of five minutes, so the
-//! graph of 500 services adds up eight million windows. A search for the steps of each has to wait for
-//! that of the window before. Lookups in a table do not depend on each other.
+//! If the ranges of a query begin inside minutes, as Grafana's do, the store's sums cannot serve
+//! them. A day of 500 services then adds up eight million windows. A search for the steps of each
+//! has to wait for that of the window before. Lookups in a table do not depend on each other.
 
 use std::ops::Range;
 

@@ -48,23 +48,40 @@ pub(super) fn unpack_into(
     width: u32,
     out: &mut Vec<u64>,
 ) {
-    out.reserve(indexes.len());
-    if width <= 8 && indexes.start.is_multiple_of(8) {
-        let mask = (1 << width) - 1;
-        while indexes.len() >= 8
-            && let Some(word) = packed[indexes.start / 8 * width as usize..].first_chunk()
-        {
-            let mut word = u64::from_le_bytes(*word);
-            let values: [u64; 8] = std::array::from_fn(|_| {
-                let value = least.wrapping_add(word & mask);
-                word >>= width;
-                value
-            });
-            out.extend_from_slice(&values);
-            indexes.start += 8;
-        }
+    let unpack_eights = match width {
+        1 => unpack_eights::<1>,
+        2 => unpack_eights::<2>,
+        3 => unpack_eights::<3>,
+        4 => unpack_eights::<4>,
+        5 => unpack_eights::<5>,
+        6 => unpack_eights::<6>,
+        7 => unpack_eights::<7>,
+        8 => unpack_eights::<8>,
+        _ => return out.extend(unpack(packed, indexes, least, width)),
+    };
+    if indexes.start.is_multiple_of(8) {
+        let eights = indexes.start / 8..indexes.end / 8;
+        indexes.start = 8 * eights.end;
+        unpack_eights(packed, eights, least, out);
     }
     out.extend(unpack(packed, indexes, least, width));
+}
+
+/// Appends sequences of eight integers, each of which takes `WIDTH` bytes. With a constant width,
+/// this is twice as fast.
+fn unpack_eights<const WIDTH: usize>(
+    packed: &[u8],
+    eights: std::ops::Range<usize>,
+    least: u64,
+    out: &mut Vec<u64>,
+) {
+    let mask = (1 << WIDTH) - 1;
+    out.extend(packed.as_chunks::<WIDTH>().0[eights].iter().flat_map(|bytes| {
+        let mut word = [0; 8];
+        word[..WIDTH].copy_from_slice(bytes);
+        let word = u64::from_le_bytes(word);
+        std::array::from_fn::<_, 8, _>(|at| least.wrapping_add(word >> (at * WIDTH) & mask))
+    }));
 }
 
 #[cold]

@@ -33,10 +33,13 @@ impl Wanted<'_> {
         Wanted { ranges: &[TimeRange::ALL], values_after: Timestamp::MIN, sums: true };
 }
 
-/// Some windows of a group in ascending order, column by column, without their sums and buckets.
+/// Some windows of a group, or sums of them, in ascending order and column by column. They lack
+/// their sums of durations and their buckets.
 #[derive(Clone, Copy, Debug)]
 pub struct WindowCounts<'a> {
-    /// The end of each window. There is at least one window.
+    /// The end of the first window of each sum. For single windows, these are the `ends`.
+    pub firsts: &'a [WindowEnd],
+    /// The end of each window, or of the last window of each sum. There is at least one.
     pub ends: &'a [WindowEnd],
     pub spans: &'a [u64],
     pub counts: &'a [u64],
@@ -44,12 +47,22 @@ pub struct WindowCounts<'a> {
 
 impl WindowCounts<'_> {
     #[inline(always)]
-    pub fn for_each(self, mut take: impl FnMut(WindowEnd, &Delta)) {
+    pub fn for_each(self, mut take: impl FnMut(WindowEnd, WindowEnd, &Delta)) {
         let mut delta = Delta::default();
-        for ((end, spans), count) in self.ends.iter().zip(self.spans).zip(self.counts) {
-            delta.spans = *spans;
-            delta.count = *count;
-            take(*end, &delta);
+        for (row, end) in self.ends.iter().enumerate() {
+            delta.spans = self.spans[row];
+            delta.count = self.counts[row];
+            take(self.firsts[row], *end, &delta);
+        }
+    }
+
+    #[must_use]
+    pub fn part(self, rows: Range<usize>) -> Self {
+        WindowCounts {
+            firsts: &self.firsts[rows.clone()],
+            ends: &self.ends[rows.clone()],
+            spans: &self.spans[rows.clone()],
+            counts: &self.counts[rows],
         }
     }
 }
@@ -62,7 +75,7 @@ pub(crate) trait TakeWindows {
 
     /// Receives several windows at once, without their sums and buckets.
     fn counts(&mut self, windows: WindowCounts<'_>) {
-        windows.for_each(|end, delta| self.window(end, end, delta));
+        windows.for_each(|first, last, delta| self.window(first, last, delta));
     }
 }
 
@@ -76,6 +89,7 @@ impl<F: FnMut(WindowEnd, WindowEnd, &Delta)> TakeWindows for F {
 /// A decoder of blocks, which reuses its buffers from one block to the next.
 #[derive(Default)]
 pub(crate) struct BlockReader {
+    firsts: Vec<WindowEnd>,
     ends: Vec<WindowEnd>,
     gaps: Vec<u64>,
     lengths: Vec<u64>,
@@ -113,7 +127,7 @@ impl BlockReader {
         let all_ranges = TimeRange { from: first.from, to: last.to };
         let (decoded, unit_ms) = self.read_ends(r, all_rows, all_ranges)?;
         let rows = decoded.len();
-        let BlockReader { ends, lengths, spans, weights, counts, delta, .. } = self;
+        let BlockReader { firsts, ends, lengths, spans, weights, counts, delta, .. } = self;
         let extent = TimeRange {
             from: ends[0].timestamp().saturating_sub(Millis::ONE),
             to: ends[rows - 1].timestamp(),
@@ -135,6 +149,12 @@ impl BlockReader {
         for ((count, spans), weight) in counts.iter_mut().zip(&*spans).zip(&*weights) {
             *count = count.wrapping_add(spans.wrapping_mul(*weight));
         }
+        firsts.clear();
+        firsts.extend(ends.iter().zip(&*lengths).map(|(end, length)| {
+            WindowEnd(end.0.wrapping_sub_unsigned(length.wrapping_mul(unit_ms)))
+        }));
+        let firsts = if lengths.is_empty() { &*ends } else { &*firsts };
+        let columns = WindowCounts { firsts, ends, spans, counts };
         let rows_until = |time: Timestamp| ends.partition_point(|end| end.timestamp() <= time);
         let first_with_values = rows_until(wanted.values_after);
         let mut chunks = Chunks::new(&mut *r, decoded.start, spans, weights, sums, layout);
@@ -144,23 +164,16 @@ impl BlockReader {
             let until = rows_until(range.to).max(first);
             passed += until - first;
             let bare = first..first_with_values.min(until);
-            if lengths.is_empty() && !bare.is_empty() {
+            if !bare.is_empty() {
                 first = bare.end;
-                take.counts(WindowCounts {
-                    ends: &ends[bare.clone()],
-                    spans: &spans[bare.clone()],
-                    counts: &counts[bare],
-                });
+                take.counts(columns.part(bare));
             }
             delta.clear();
             for (row, end) in (first..).zip(&ends[first..until]) {
                 delta.spans = spans[row];
                 delta.count = counts[row];
-                if row >= first_with_values {
-                    chunks.read(row, delta)?;
-                }
-                let length_ms = lengths.get(row).map_or(0, |length| length.wrapping_mul(unit_ms));
-                take.window(WindowEnd(end.0.wrapping_sub_unsigned(length_ms)), *end, delta);
+                chunks.read(row, delta)?;
+                take.window(firsts[row], *end, delta);
             }
         }
         Ok(passed)

@@ -107,10 +107,10 @@ impl<V: WindowVisitor> TakeWindows for Sink<'_, V> {
     }
 
     fn counts(&mut self, windows: WindowCounts<'_>) {
-        if windows.ends[0].timestamp() > self.from.max(self.coarser_to) {
+        if windows.firsts[0].timestamp() > self.from.max(self.coarser_to) {
             self.visitor.counts(self.layout, windows);
         } else {
-            windows.for_each(|end, delta| self.add(end, end, delta));
+            windows.for_each(|first, last, delta| self.add(first, last, delta));
         }
     }
 }

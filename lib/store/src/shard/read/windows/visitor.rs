@@ -24,10 +24,10 @@ pub trait WindowVisitor {
     /// end of one of them.
     fn window(&mut self, layout: &Arc<Layout>, first: WindowEnd, last: WindowEnd, delta: &Delta);
 
-    /// Receives several single windows that need no sums and buckets. Most queries read only such
-    /// windows, and a loop over their columns is several times as fast as a call for each.
+    /// Receives several windows or sums that need no durations and buckets. Most queries read only
+    /// these, and a loop over their columns is several times as fast as a call for each.
     fn counts(&mut self, layout: &Arc<Layout>, windows: WindowCounts<'_>) {
-        windows.for_each(|end, delta| self.window(layout, end, end, delta));
+        windows.for_each(|first, last, delta| self.window(layout, first, last, delta));
     }
 
     /// Receives a deleted window, if the request is for counters.
