@@ -28,6 +28,7 @@ use tributary_access::Access;
 use tributary_disk::Files;
 use tributary_edge::{CopyQueue, EdgeHandle, RemoteShards};
 use tributary_metadata::RetentionPolicy;
+use tributary_proto::link::Levels;
 use tributary_rules::{Standby, Takeover};
 use tributary_runtime::{Backoff, Clock, Shutdown, Task};
 
@@ -136,6 +137,7 @@ impl LocalCopy {
             let follower = Follower::load(&self).await;
             let (environment, mut options) = self.host.open().await.map_err(CopyError::Open)?;
             options.member.shards = 1;
+            options.member.levels = Levels::OF_LOCAL_COPIES;
             options.member.settings.retention = uniform_retention(self.retention_days);
             options.rules.takeover = Some(follower.takeover());
             options.standby = standby;

@@ -8,9 +8,10 @@ use crate::{Disk, DiskError, Files, Lock};
 
 /// The format of a new data folder, which release 0.1.0 reads too.
 const FIRST_FORMAT: u32 = 1;
-/// The format of a core's folder from format level 2 on. A release raises the stored number before
-/// it writes anything that an earlier one would take for damage (decision 0096).
-const NEWEST_FORMAT: u32 = 2;
+/// The newest format that this build reads. A core raises the stored number to its cluster's
+/// format level before it writes anything that an earlier release would take for damage (decision
+/// 0096).
+const NEWEST_FORMAT: u32 = 3;
 
 const LOCK_FILE: &str = "LOCK";
 const FORMAT_FILE: &str = "FORMAT";
@@ -65,11 +66,13 @@ impl DataDir {
         Ok(DataDir { _lock: lock })
     }
 
-    /// Gives a data folder the newest format, so that earlier releases refuse it. Any other folder
+    /// Raises the format of a data folder, so that earlier releases refuse it. Any other folder
     /// stays as it is.
-    pub async fn raise_format(disk: &dyn Files) -> Result<(), DiskError> {
-        if read_format(disk).await?.is_some_and(|found| found != NEWEST_FORMAT.to_string()) {
-            write_format(disk, NEWEST_FORMAT).await?;
+    pub async fn raise_format(disk: &dyn Files, format: u32) -> Result<(), DiskError> {
+        assert!(is_known(format), "each format level has a format of the data folder");
+        let found = read_format(disk).await?.and_then(|found| found.parse::<u32>().ok());
+        if found.is_some_and(|found| found < format) {
+            write_format(disk, format).await?;
         }
         Ok(())
     }
@@ -109,9 +112,11 @@ mod tests {
         let disk = MemoryDisk::new();
         drop(DataDir::take(&disk).await.unwrap());
         assert_eq!(read_format(&disk).await.unwrap().as_deref(), Some("1"));
-        DataDir::raise_format(&disk).await.unwrap();
-        DataDir::take(&disk).await.unwrap();
-        assert_eq!(read_format(&disk).await.unwrap().as_deref(), Some("2"));
+        for (format, expected) in [(2, "2"), (3, "3"), (2, "3")] {
+            DataDir::raise_format(&disk, format).await.unwrap();
+            drop(DataDir::take(&disk).await.unwrap());
+            assert_eq!(read_format(&disk).await.unwrap().as_deref(), Some(expected));
+        }
     }
 
     #[tokio::test]

@@ -13,6 +13,8 @@ pub struct ReadCounts {
     pub head_bytes: u64,
     /// The number of windows that were decoded at full resolution.
     pub windows: u64,
+    /// The counts of aggregates by the minute that were read in place of windows.
+    pub minute_counts: u64,
     pub five_minute_sums: u64,
     /// The number of sums by the hour, the day or the month.
     pub hour_sums: u64,
@@ -29,6 +31,7 @@ pub struct ReadCounters {
     bytes: AtomicU64,
     head_bytes: AtomicU64,
     windows: AtomicU64,
+    minute_counts: AtomicU64,
     five_minute_sums: AtomicU64,
     hour_sums: AtomicU64,
     minute_rollups: AtomicU64,
@@ -44,6 +47,7 @@ impl ReadCounters {
             bytes: get(&self.bytes),
             head_bytes: get(&self.head_bytes),
             windows: get(&self.windows),
+            minute_counts: get(&self.minute_counts),
             five_minute_sums: get(&self.five_minute_sums),
             hour_sums: get(&self.hour_sums),
             minute_rollups: get(&self.minute_rollups),
@@ -62,6 +66,7 @@ impl ReadCounters {
         add(&self.bytes, counts.bytes);
         add(&self.head_bytes, counts.head_bytes);
         add(&self.windows, counts.windows);
+        add(&self.minute_counts, counts.minute_counts);
         add(&self.five_minute_sums, counts.five_minute_sums);
         add(&self.hour_sums, counts.hour_sums);
         add(&self.minute_rollups, counts.minute_rollups);

@@ -40,9 +40,9 @@ metrics! {
         Counter "tributary_store_compactions_total" => pub compactions;
         /// Bytes that checkpoints and compaction have written to RocksDB, before its compression.
         Counter "tributary_store_written_bytes_total" => pub written_bytes;
-        /// Size of the stored data, before RocksDB compresses it. `sums` are by five minutes, hours,
-        /// days and months, and `rollups` take the place of expired `windows`. `operation_sums`
-        /// includes their index.
+        /// Size of the stored data, before RocksDB compresses it. `sums` are by minutes, five
+        /// minutes, hours, days and months, and `rollups` take the place of expired `windows`.
+        /// `operation_sums` includes their index.
         Gauge "tributary_store_data_bytes" by "content" {
             pub label_set_windows = "label_set_windows",
             pub label_set_sums = "label_set_sums",

@@ -15,8 +15,9 @@ use crate::table::size;
 
 /// The kinds of values that a read may have decoded: the field in its `counts`, and the name that
 /// is printed.
-const DECODED: [(&str, &str); 6] = [
+const DECODED: [(&str, &str); 7] = [
     ("windows", "windows"),
+    ("minuteCounts", "one-minute counts"),
     ("fiveMinuteSums", "five-minute sums"),
     ("hourSums", "sums of hours or days"),
     ("minuteRollups", "minute rollups"),

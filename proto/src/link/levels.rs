@@ -22,7 +22,10 @@ pub enum UnfitBuild {
 
 impl Levels {
     /// The levels of this build. The oldest one stays at 1, so that every backup can be restored.
-    pub const SUPPORTED: Levels = Levels { oldest: 1, newest: 2 };
+    pub const SUPPORTED: Levels = Levels { oldest: 1, newest: 3 };
+    /// The levels of the local copy of an edge. They stay behind for twelve months, since an edge
+    /// can be rolled back at any time (decision 0096).
+    pub const OF_LOCAL_COPIES: Levels = Levels { oldest: 1, newest: 2 };
     /// From this format level on, an edge sends its bundles of messages in the packed encoding, and
     /// compresses them across requests.
     pub const COMPRESSED_LINK: u32 = 2;
@@ -52,6 +55,8 @@ impl Levels {
     /// From this level on, API keys can have the scope `rules`, and rule files can have several
     /// documents and Kubernetes resources.
     pub const RULES_OF_TEAMS: u32 = 2;
+    /// From this level on, the store keeps the counts of aggregates by the minute (decision 0136).
+    pub const MINUTE_COUNTS: u32 = 3;
 
     /// The level at which an edge with these levels and a cluster of `level` talk to each other.
     pub fn edge_level_in(self, level: u32) -> u32 {

@@ -1,7 +1,7 @@
 //! All Raft groups of a core: those of the shards, through which the store proposes, and the two
 //! that every core has.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use tributary_access::stored::Stored;
 use tributary_metadata::{
     Membership, MetadataCommand, RaftGroupId, Rejection, RuleChange, SkippedEntry, is_quorum,
 };
-use tributary_proto::link::{Delete, ShardProgress};
+use tributary_proto::link::{Delete, Levels, ShardProgress};
 use tributary_proto::{ProposeError, ShardId};
 use tributary_runtime::{Metric, NamedBudget};
 use tributary_store::{CommandResponse, Consensus, DeleteRequest, EntryId, Options, Replica};
@@ -72,8 +72,8 @@ pub struct RaftGroups {
     pub(crate) recording_loss: tokio::sync::Mutex<()>,
     /// Signals that this core has won an election, so that it tells the others at once.
     pub(super) elected: watch::Sender<()>,
-    /// Whether the cluster has format level 2, and the data folder says so.
-    pub(super) has_raised_format: AtomicBool,
+    /// The highest format level that both the cluster and the data folder have.
+    pub(super) writable_level: AtomicU32,
     pub(super) copy_limits: Arc<CopyLimits>,
     /// The bytes of entries that each Raft log may keep although its checkpoint contains them, even
     /// if `log_budget` allows less.
@@ -98,7 +98,7 @@ impl RaftGroups {
             reporting: Default::default(),
             recording_loss: Default::default(),
             elected: watch::Sender::default(),
-            has_raised_format: AtomicBool::new(false),
+            writable_level: AtomicU32::new(Levels::SUPPORTED.oldest),
             copy_limits: Arc::new(CopyLimits::new(node.options.copy_bytes_per_second)),
             usual_log_bytes: options.usual_log_bytes(),
             log_budget: LogBudget::new(options.log.max_bytes),
@@ -335,8 +335,8 @@ impl Consensus for RaftGroups {
         self.node.await_membership(|membership| has_skipped(membership, shard, entry)).await;
     }
 
-    fn allows_operation_sums(&self) -> bool {
-        self.has_raised_format.load(Ordering::Relaxed)
+    fn writable_level(&self) -> u32 {
+        self.writable_level.load(Ordering::Relaxed)
     }
 
     fn watermark_delay(&self) -> Duration {

@@ -1,6 +1,5 @@
 //! A store together with the Raft groups of its core: how both open, run and stop.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -147,6 +146,8 @@ impl ReplicatedStore {
     pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let ReplicatedStore { disk, store, handle, groups, replicas, first_state, .. } = self;
+            // The first merges need the level too. After an error, `follow_level` tries again.
+            let _ = raise_format(&groups, &*disk).await;
             let mut tasks = TaskGroup::default();
             tasks.spawn("the owner of the shards", |stop| store.run(stop));
             let replicate = Box::pin(async {
@@ -166,7 +167,7 @@ impl ReplicatedStore {
                     () = groups.node.follow_memberships() => {}
                     () = groups.send_heartbeats() => {}
                     () = Box::pin(groups.check_self(&handle)) => {}
-                    () = raise_format(&groups, &*disk) => {}
+                    () = follow_level(&groups, &*disk) => {}
                     () = replicate => {}
                 }
                 Ok(())
@@ -176,16 +177,29 @@ impl ReplicatedStore {
     }
 }
 
-/// Waits for format level 2, closes the data folder to earlier releases, and then lets the shards
-/// write what those would take for damage (decision 0096). It never returns.
-async fn raise_format(groups: &RaftGroups, disk: &dyn Disk) {
-    groups.node.await_membership(|membership| membership.level >= Levels::OPERATION_SUMS).await;
-    while let Err(error) = DataDir::raise_format(disk).await {
-        warn!(%error, "the format of the data folder cannot be raised; will retry");
-        sleep(FORMAT_BACKOFF).await;
+/// Raises the format whenever the cluster reaches a higher level. It never returns.
+async fn follow_level(groups: &RaftGroups, disk: &dyn Disk) {
+    loop {
+        let writable = groups.writable_level.load(Ordering::Relaxed);
+        groups.node.await_membership(|membership| known_level(membership) > writable).await;
+        if let Err(error) = raise_format(groups, disk).await {
+            warn!(%error, "the format of the data folder cannot be raised; will retry");
+            sleep(FORMAT_BACKOFF).await;
+        }
     }
-    groups.has_raised_format.store(true, Ordering::Relaxed);
-    pending::<()>().await;
+}
+
+/// Closes the data folder to the releases before the cluster's format level, and then lets the
+/// shards write what those would take for damage (decision 0096).
+async fn raise_format(groups: &RaftGroups, disk: &dyn Disk) -> tributary_disk::Result<()> {
+    let level = known_level(&groups.node.membership());
+    DataDir::raise_format(disk, level).await?;
+    groups.writable_level.store(level, Ordering::Relaxed);
+    Ok(())
+}
+
+fn known_level(membership: &Membership) -> u32 {
+    membership.level.min(Levels::SUPPORTED.newest)
 }
 
 /// Gives the empty replicas of a new cluster their members. Every later replica is a copy.

@@ -2,6 +2,7 @@
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{GroupId, LayoutId};
+use tributary_proto::link::Levels;
 use tributary_time::{Millis, Timestamp};
 
 use crate::family::{DAY, EIGHT_HOURS, HOUR, RetentionCutoffs, Tier, TimePartition};
@@ -46,7 +47,7 @@ pub(crate) enum SeriesKind {
 }
 
 /// One resolution of a run's data: the values themselves, or their sums by an interval. The
-/// variants are ordered from the finest to the coarsest.
+/// variants are in the order of their keys. Except for the last one, they get ever coarser.
 ///
 /// Sums include deleted windows. So in a period with deletes, a group that has any is read from
 /// them only for the opening sum of its counters.
@@ -57,8 +58,12 @@ pub(crate) enum Stream {
     Hours,
     Days,
     Months,
+    /// The counts of aggregates by the minute, without sums of durations and without buckets
+    /// (decision 0136). No other stream can be made from it.
+    MinuteCounts,
 }
 
+const MINUTE: TimePartition = TimePartition::Part { length: Millis::MINUTE };
 const FIVE_MINUTES: TimePartition = TimePartition::Part { length: Millis::from_mins(5) };
 const TWO_HOURS: TimePartition = TimePartition::Part { length: Millis::from_hours(2) };
 
@@ -93,8 +98,8 @@ impl Content {
 
     /// The time partition that divides a stream into slices. Slices are short where queries read
     /// many series for a short time, as they do with aggregates and exemplars. Otherwise they are
-    /// long, since each entry has a fixed cost. A slice is made of whole slices of finer streams
-    /// and tiers.
+    /// long, since each entry has a fixed cost. A slice is made of whole slices of the streams
+    /// and tiers from which it is merged.
     pub(crate) fn slices(self, stream: Stream) -> TimePartition {
         use SeriesKind::{Aggregates, Groups};
         let Content::Deltas { kind, tier: Some(tier), .. } = self else {
@@ -257,14 +262,39 @@ impl SeriesKind {
 }
 
 impl Stream {
-    pub(crate) const ALL: [Stream; 5] =
+    /// All streams in the order of their keys.
+    pub(crate) const ALL: [Stream; 6] = [
+        Stream::Values,
+        Stream::FiveMinutes,
+        Stream::Hours,
+        Stream::Days,
+        Stream::Months,
+        Stream::MinuteCounts,
+    ];
+    /// All streams in the order of their intervals.
+    pub(crate) const FROM_FINE_TO_COARSE: [Stream; 6] = [
+        Stream::Values,
+        Stream::MinuteCounts,
+        Stream::FiveMinutes,
+        Stream::Hours,
+        Stream::Days,
+        Stream::Months,
+    ];
+    /// The streams that have all values of a delta, from the finest to the coarsest.
+    pub(crate) const COMPLETE: [Stream; 5] =
         [Stream::Values, Stream::FiveMinutes, Stream::Hours, Stream::Days, Stream::Months];
+
+    /// The streams that may be written at a format level, in the order of their keys.
+    pub(crate) fn writable_at(level: u32) -> &'static [Stream] {
+        if level >= Levels::MINUTE_COUNTS { &Stream::ALL } else { &Stream::COMPLETE }
+    }
 
     /// The interval over which this stream adds up windows, such as an hour. `None` for the stream
     /// of values, which has no sums.
     pub(crate) fn interval(self) -> Option<TimePartition> {
         match self {
             Stream::Values => None,
+            Stream::MinuteCounts => Some(MINUTE),
             Stream::FiveMinutes => Some(FIVE_MINUTES),
             Stream::Hours => Some(HOUR),
             Stream::Days => Some(DAY),

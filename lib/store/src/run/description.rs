@@ -54,6 +54,11 @@ pub(crate) struct RunRows {
 /// The level of a run that was written after its period had ended.
 pub(crate) const FINAL_LEVEL: u8 = u8::MAX;
 
+/// The flags in the encoding of a description. The second one needs format level 3, and says that
+/// the size of that stream follows.
+const HAS_OTLP_COUNTERS: u8 = 1;
+const HAS_MINUTE_COUNTS: u8 = 2;
+
 /// The mean number of windows per label set and hour that a run needs in order to get daily sums. A
 /// sum takes as much space as about six windows with one span.
 const WINDOWS_FOR_DAYS: u64 = 16;
@@ -135,14 +140,26 @@ impl Run {
         self.stream_bytes.iter().sum()
     }
 
-    /// The streams that the run has, the finest first.
-    pub(crate) fn streams(&self) -> impl DoubleEndedIterator<Item = Stream> + Clone {
-        Stream::ALL.into_iter().filter(|stream| self.stream_bytes[*stream as usize] > 0)
+    pub(crate) fn has(&self, stream: Stream) -> bool {
+        self.stream_bytes[stream as usize] > 0
+    }
+
+    /// The run's streams that have all values of a delta, the finest first.
+    pub(crate) fn complete_streams(&self) -> impl DoubleEndedIterator<Item = Stream> + Clone {
+        Stream::COMPLETE.into_iter().filter(|stream| self.has(*stream))
+    }
+
+    /// The stream of this run from which a merge makes the stream `output`: the same one, or else
+    /// the next finer one.
+    pub(crate) fn source_of(&self, output: Stream) -> Option<Stream> {
+        if output == Stream::MinuteCounts {
+            return [output, Stream::Values].into_iter().find(|stream| self.has(*stream));
+        }
+        self.complete_streams().rfind(|stream| *stream <= output)
     }
 
     /// Whether this run, which is being written, should store its data in the resolution `stream`.
-    /// `windows` is the number of windows in the stream of values, which is known since the finer
-    /// streams are written first.
+    /// `windows` is the number of windows in the stream of values, which is written first.
     pub(crate) fn needs(&self, stream: Stream, windows: u64) -> bool {
         let Content::Deltas { kind, tier, .. } = self.content else {
             let has_only_days =
@@ -165,6 +182,10 @@ impl Run {
             (Some(Tier::Raw), Stream::FiveMinutes) if is_aggregated => {
                 !self.rows().is_archived || windows >= 2 * 12 * self.entries
             }
+            (Some(Tier::Raw), Stream::MinuteCounts) if is_aggregated => {
+                !self.rows().is_archived || windows >= 60 * self.entries
+            }
+            (_, Stream::MinuteCounts) => false,
             (_, Stream::FiveMinutes) => is_aggregated || is_dense(WINDOWS_FOR_FIVE_MINUTES),
             (_, Stream::Hours) => is_aggregated || is_dense(WINDOWS_FOR_HOURS),
             (_, Stream::Days) => is_aggregated || is_dense(WINDOWS_FOR_DAYS),
@@ -184,14 +205,20 @@ impl Run {
         w.fixed(self.last_id.to_le_bytes());
         w.varint_u64(self.entries);
         w.varint_u64(self.largest_entry);
-        for bytes in &self.stream_bytes {
-            w.varint_u64(*bytes);
+        for stream in Stream::COMPLETE {
+            w.varint_u64(self.stream_bytes[stream as usize]);
         }
-        w.u8(self.has_otlp_counters.into());
+        let flags = if self.has_otlp_counters { HAS_OTLP_COUNTERS } else { 0 };
+        if self.has(Stream::MinuteCounts) {
+            w.u8(flags | HAS_MINUTE_COUNTS);
+            w.varint_u64(self.stream_bytes[Stream::MinuteCounts as usize]);
+        } else {
+            w.u8(flags);
+        }
     }
 
     pub(crate) fn decode(number: u64, r: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Run {
+        let mut run = Run {
             number,
             content: Content::decode(r)?,
             start: read_time(r)?,
@@ -204,9 +231,18 @@ impl Run {
             last_id: u128::from_le_bytes(r.fixed()?),
             entries: r.varint()?,
             largest_entry: r.varint()?,
-            stream_bytes: [r.varint()?, r.varint()?, r.varint()?, r.varint()?, r.varint()?],
-            has_otlp_counters: r.u8()? > 0,
-        })
+            stream_bytes: Default::default(),
+            has_otlp_counters: false,
+        };
+        for stream in Stream::COMPLETE {
+            run.stream_bytes[stream as usize] = r.varint()?;
+        }
+        let flags = r.u8()?;
+        run.has_otlp_counters = flags & HAS_OTLP_COUNTERS != 0;
+        if flags & HAS_MINUTE_COUNTS != 0 {
+            run.stream_bytes[Stream::MinuteCounts as usize] = r.varint()?;
+        }
+        Ok(run)
     }
 }
 

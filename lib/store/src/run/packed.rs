@@ -9,7 +9,7 @@ use tributary_time::{Millis, Timestamp};
 use super::content::Content;
 use super::description::Run;
 
-const FIELDS: usize = 18;
+const FIELDS: usize = 19;
 type Row = [u64; FIELDS];
 
 /// The unit in which the start of a period is packed. All periods begin at a full hour.
@@ -82,7 +82,7 @@ impl PackedRuns {
 /// Converts a description to a row of numbers. The fields that change most often come first, since
 /// their bits in the mask of changed fields then fit into one byte.
 fn to_row(run: &Run) -> Row {
-    let [values, five_minutes, hours, days, months] = run.stream_bytes;
+    let [values, five_minutes, hours, days, months, minute_counts] = run.stream_bytes;
     let start_ms = run.start.as_ms();
     [
         run.number,
@@ -105,13 +105,14 @@ fn to_row(run: &Run) -> Row {
         hours,
         days,
         months,
+        minute_counts,
     ]
 }
 
 fn from_row(content: Content, row: Row) -> Run {
     let [number, hour, last_checkpoint, version, values, largest_entry, entries, rest @ ..] = row;
     let [first_ms, last_ms, first_high, first_low, last_high, last_low, flags, sums @ ..] = rest;
-    let [five_minutes, hours, days, months] = sums;
+    let [five_minutes, hours, days, months, minute_counts] = sums;
     let start_ms = (hour as i64).wrapping_mul(START_UNIT.as_ms()).wrapping_add((flags >> 9) as i64);
     let id = |high: u64, low: u64| u128::from(high) << u64::BITS | u128::from(low);
     Run {
@@ -127,7 +128,7 @@ fn from_row(content: Content, row: Row) -> Run {
         last_id: id(last_high, last_low),
         entries,
         largest_entry,
-        stream_bytes: [values, five_minutes, hours, days, months],
+        stream_bytes: [values, five_minutes, hours, days, months, minute_counts],
         has_otlp_counters: flags & 1 == 1,
     }
 }
@@ -140,7 +141,7 @@ mod tests {
     use super::*;
 
     fn any_run() -> impl Strategy<Value = Run> {
-        let fields = any::<([u64; 5], [u64; 5], [i64; 3], [u128; 2], u8, bool)>();
+        let fields = any::<([u64; 5], [u64; 6], [i64; 3], [u128; 2], u8, bool)>();
         fields.prop_map(|(counts, stream_bytes, times, ids, level, has_otlp_counters)| Run {
             number: counts[0],
             content: Content::Samples,

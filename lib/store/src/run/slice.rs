@@ -28,7 +28,7 @@ impl<'a> Slice<'a> {
     /// The slices of a run's coarsest stream. They are the cheapest way to find every group or
     /// series of the run.
     pub(crate) fn coarsest(run: &'a Run) -> impl Iterator<Item = Self> {
-        let stream = run.streams().next_back().unwrap_or(Stream::Values);
+        let stream = run.complete_streams().next_back().unwrap_or(Stream::Values);
         Slice::within(run, stream, run.extent())
     }
 

@@ -340,6 +340,25 @@ async fn a_cut_before_each_hour_reads_the_windows_of_five_minutes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn counts_between_whole_minutes_need_no_windows() {
+    let day = Burst { group: 1, width: WIDTH, from: START, windows: 8640, distance: 1 };
+    let checkpointed = Shard::after([Step::Add(day), Step::Checkpoint]).await;
+    for shard in [checkpointed, compacted_day().await] {
+        let read = async |shift: Millis, buckets: bool| {
+            let cuts: Vec<_> =
+                (0..720).map(|step| START + shift + 2 * step * Millis::MINUTE).collect();
+            let day = everything_in(START, START + Millis::DAY);
+            let request = WindowRequest { sums: false, buckets, cuts: Some(&cuts), ..day };
+            let (_, counts) = checked_read(shard.view(), request).await;
+            [counts.windows, counts.minute_counts]
+        };
+        assert_eq!(read(Millis::ZERO, false).await, [0, 1440]);
+        assert_eq!(read(Millis::ZERO, true).await, [8640, 0]);
+        assert_eq!(read(WIDTH, false).await, [8640, 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_range_after_the_last_checkpoint_reads_no_rows() {
     let mut shard = compacted_day().await;
     let from = START + Millis::DAY + Millis::from_hours(4);
@@ -431,7 +450,7 @@ struct Question {
 
 fn question() -> impl Strategy<Value = Question> {
     let extra = select(vec![Millis::ZERO, Millis::from_secs(15)]);
-    let panel_cuts = (time(), select(vec![2, 5, 30, 60, 180]), extra).prop_map(
+    let panel_cuts = (time(), select(vec![1, 2, 5, 30, 60, 180]), extra).prop_map(
         |(first, step_minutes, extra)| {
             let steps = (0..40).map(|step| first + Millis::from_mins(step * step_minutes));
             steps.flat_map(|time| [time - extra, time]).collect::<Vec<_>>()
@@ -439,8 +458,9 @@ fn question() -> impl Strategy<Value = Question> {
     );
     let cuts = prop_oneof![vec(time(), 0..8), panel_cuts];
     let range = prop_oneof![3 => range(), 1 => Just(TimeRange::ALL)];
-    (range, cuts, proptest::option::of(time()), any::<[bool; 3]>()).prop_map(
-        |(range, mut cuts, values_after, [sums, buckets, counters])| {
+    let values = prop_oneof![Just([false; 2]), any::<[bool; 2]>()];
+    (range, cuts, proptest::option::of(time()), values, any::<bool>()).prop_map(
+        |(range, mut cuts, values_after, [sums, buckets], counters)| {
             cuts.extend(values_after);
             cuts.sort_unstable();
             let values_after = values_after.unwrap_or(Timestamp::MIN);

@@ -531,7 +531,11 @@ headBytes: number,
 /**
  * The windows that were read at full resolution.
  */
-windows: number, fiveMinuteSums: number, hourSums: number, minuteRollups: number, hourRollups: number,
+windows: number,
+/**
+ * The counts of aggregates by the minute that were read in place of windows.
+ */
+minuteCounts: number, fiveMinuteSums: number, hourSums: number, minuteRollups: number, hourRollups: number,
 /**
  * The samples of stored series.
  */

@@ -49,6 +49,7 @@ export function amount({ rows, bytes: rowBytes, headBytes }: ReadCounts): string
 export function readSentences({ source, counts, otherCores }: ReadReport): string[] {
   const values = [
     [counts.windows, "window"],
+    [counts.minuteCounts, "one-minute count"],
     [counts.fiveMinuteSums, "five-minute sum"],
     [counts.hourSums, "hourly sum"],
     [counts.minuteRollups, "minute rollup"],

@@ -65,6 +65,18 @@ impl Block {
         self.hidden.merge(&new_end);
     }
 
+    /// Returns a copy without the sums of durations and the buckets. Deleted windows are visible in
+    /// it, as in all sums.
+    pub(crate) fn counts(&self) -> Block {
+        let mut counts = Block::default();
+        for window in self.visible.as_slice().iter().chain(self.hidden.as_slice()) {
+            let Delta { count, spans, .. } = window.delta;
+            let delta = Delta { count, spans, ..Delta::default() };
+            counts.visible.push(window.first, window.end, &delta);
+        }
+        counts
+    }
+
     /// Replaces the windows by one sum for each `interval`. The sums include the deleted windows.
     pub(crate) fn add_up(&mut self, interval: TimePartition) {
         self.hidden.move_to(&mut self.visible, |_| true);

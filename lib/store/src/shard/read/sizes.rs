@@ -95,8 +95,7 @@ const HOUR_SUM_BYTES: u64 = 20;
 /// hourly sums. It is 0 for all other runs.
 fn unsummed_hours_bytes(run: &Run) -> u64 {
     let is_deltas = matches!(run.content, Content::Deltas { .. });
-    let lacks_sums =
-        is_deltas && run.rows().is_archived && run.stream_bytes[Stream::Hours as usize] == 0;
+    let lacks_sums = is_deltas && run.rows().is_archived && !run.has(Stream::Hours);
     let hours = HOUR.starts(run.extent()).count() as u64;
     if lacks_sums { run.entries * hours * HOUR_SUM_BYTES } else { 0 }
 }
@@ -105,7 +104,7 @@ impl DayBytes {
     /// Adds the fraction `share` of a run's bytes to this day, each stream to the field that counts
     /// it.
     fn add_run(&mut self, run: &Run, share: f64) {
-        for stream in run.streams() {
+        for stream in Stream::ALL {
             let bytes = run.stream_bytes[stream as usize];
             let hours_bytes =
                 if stream == Stream::Values { bytes.min(unsummed_hours_bytes(run)) } else { 0 };
@@ -121,6 +120,7 @@ impl DayBytes {
             Content::Samples | Content::Index(SeriesKind::Series) => &mut self.samples,
             Content::Exemplars => &mut self.exemplars,
             Content::DaySums(_) => &mut self.raw,
+            _ if stream == Stream::MinuteCounts => &mut self.raw,
             _ if stream >= Stream::Hours => &mut self.hours,
             Content::Deltas { tier: Some(Tier::Raw), .. } => &mut self.raw,
             Content::Deltas { tier: Some(Tier::Minutes), .. } => &mut self.minutes,

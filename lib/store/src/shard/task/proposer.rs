@@ -74,8 +74,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// [`is_skipped`](Self::is_skipped).
     async fn await_skipped(&self, shard: ShardId, entry: EntryId);
 
-    /// Whether shards may write operation sums, which release 0.1.0 cannot read.
-    fn allows_operation_sums(&self) -> bool;
+    /// The format level up to which shards may write. Earlier releases cannot read later formats.
+    fn writable_level(&self) -> u32;
 
     /// How long watermarks wait for more commands with which they can share an entry.
     fn watermark_delay(&self) -> Duration;

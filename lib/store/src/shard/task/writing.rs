@@ -69,10 +69,8 @@ impl ShardService {
     /// Gives the writer its next work, if it is idle.
     pub(crate) async fn begin_work(&mut self) {
         self.storage.remove_old_folders().await;
-        if let WriterSlot::Idle(writer) = &mut self.writer
-            && self.consensus.allows_operation_sums()
-        {
-            writer.allow_operation_sums();
+        if let WriterSlot::Idle(writer) = &mut self.writer {
+            writer.allow_level(self.consensus.writable_level());
         }
         let is_idle = matches!(self.writer, WriterSlot::Idle(_));
         if is_idle

@@ -18,7 +18,7 @@ use super::{DEBT_FACTOR, Writer, put_state};
 use crate::family;
 use crate::family::commit::{CheckpointRow, StateRow};
 use crate::family::tombstone::Tombstone;
-use crate::run::{Run, RunRows};
+use crate::run::{Run, RunRows, Stream};
 use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
 use crate::shard::model::error::ShardError;
 use crate::shard::model::layouts::Layouts;
@@ -96,6 +96,7 @@ impl Writer {
             head: &input.head,
             deletes: &input.deletes,
             checkpoint: self.written.id + 1,
+            streams: Stream::writable_at(self.format_level),
             next_number: &mut self.next_number,
             batch: &mut output.batch,
             runs: BTreeMap::new(),

@@ -74,7 +74,8 @@ impl<'a> Combiner<'a> {
         };
         let tombstones = self.deletes.for_series(self.tenant, series_ref);
         let is_deleted = |range: TimeRange| !range.intersection(output.period()).is_empty();
-        if stream == Stream::FiveMinutes && tombstones.ranges().any(is_deleted) {
+        let is_fine_sum = matches!(stream, Stream::FiveMinutes | Stream::MinuteCounts);
+        if is_fine_sum && tombstones.ranges().any(is_deleted) {
             // No query reads these sums, and they would keep more of the deleted data than needed.
             return Ok(&[]);
         }
@@ -147,6 +148,9 @@ impl<'a> Combiner<'a> {
     }
 
     fn write_block(&mut self, stream: Stream, layout: &Layout, output: &mut Run, w: &mut Writer) {
+        if stream == Stream::MinuteCounts {
+            self.block = self.block.counts();
+        }
         if let Some(interval) = stream.interval() {
             self.block.add_up(interval);
         } else if let Content::Deltas { tier: Some(tier), .. } = self.content {

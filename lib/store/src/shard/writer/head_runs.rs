@@ -24,6 +24,8 @@ pub(super) struct HeadRuns<'a> {
     pub(super) head: &'a Head,
     pub(super) deletes: &'a TombstoneSet,
     pub(super) checkpoint: u64,
+    /// The streams that the runs may get.
+    pub(super) streams: &'static [Stream],
     /// The number of the next run.
     pub(super) next_number: &'a mut u64,
     pub(super) batch: &'a mut Batch,
@@ -65,11 +67,17 @@ impl HeadRuns<'_> {
             let content = Content::Deltas { kind, layout: id, tier: Some(Tier::Raw) };
             self.add_block(content, Stream::Values, group, &block, layout);
             let empty = Run::new(0, content, Timestamp::EPOCH, 0);
-            for stream in Stream::ALL.into_iter().filter(|stream| empty.needs(*stream, 0)) {
-                let Some(interval) = stream.interval() else { continue };
+            // Each stream is added up from the one before, so the finest comes first.
+            for stream in Stream::FROM_FINE_TO_COARSE {
+                let is_needed = self.streams.contains(&stream) && empty.needs(stream, 0);
+                let Some(interval) = stream.interval().filter(|_| is_needed) else { continue };
                 // No sum reaches beyond the period of its run.
                 block.add_up(if stream == Stream::Days { content.period() } else { interval });
-                self.add_block(content, stream, group, &block, layout);
+                if stream == Stream::MinuteCounts {
+                    self.add_block(content, stream, group, &block.counts(), layout);
+                } else {
+                    self.add_block(content, stream, group, &block, layout);
+                }
             }
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! A merge writes one stream after the other, and one slice after the other, so its keys ascend and
 //! its memory does not grow with the runs. A stream of sums is made from the same stream of each
-//! input, or else from the next finer one that the input has.
+//! input, or else from the next finer one that the input has: see [`Run::source_of`].
 
 use std::sync::Arc;
 
@@ -33,6 +33,8 @@ const MIN_PAGE_CHUNKS: usize = 4;
 pub(super) struct Merge {
     job: MergeJob,
     output: RunBuilder,
+    /// The streams that the output may get.
+    streams: &'static [Stream],
     /// The stream and the start of the slice that is being written. `None` at the end.
     slice: Option<(Stream, Timestamp)>,
     /// The id of the group or series at which the merge continues in the current slice.
@@ -46,10 +48,12 @@ impl Writer {
     pub(super) async fn begin_merge(&mut self, job: MergeJob) -> Result<(), ShardError> {
         let run = job.output(self.take_number(), self.written.id);
         self.end_file(&run, job.input_bytes()).await?;
-        let slice = first_slice(&run, &Stream::ALL, 0);
+        let streams = Stream::writable_at(self.format_level);
+        let slice = first_slice(&run, streams, 0);
         self.continue_merge(Merge {
             job,
             output: RunBuilder::new(run),
+            streams,
             slice,
             next_id: 0,
             windows: 0,
@@ -129,7 +133,8 @@ impl Writer {
             merge.next_id = page.next_id.unwrap_or(0);
             if page.next_id.is_none() {
                 output.end_slices(&mut batch);
-                merge.slice = next_slice(Slice { run: &output.run, stream, start }, merge.windows);
+                let written = Slice { run: &output.run, stream, start };
+                merge.slice = next_slice(written, merge.streams, merge.windows);
             }
             yield_now().await;
         }
@@ -165,7 +170,7 @@ pub(super) fn page_chunks(sources: &[Slice<'_>]) -> usize {
 fn sources<'a>(inputs: &'a [Run], output: Slice<'_>) -> Vec<Slice<'a>> {
     let mut slices = Vec::new();
     for run in inputs {
-        if let Some(stream) = run.streams().rfind(|stream| *stream <= output.stream) {
+        if let Some(stream) = run.source_of(output.stream) {
             slices.extend(Slice::within(run, stream, output.range().intersection(run.extent())));
         }
     }
@@ -179,9 +184,9 @@ fn first_slice(run: &Run, streams: &[Stream], windows: u64) -> Option<(Stream, T
     Some((stream, run.content.slices(stream).start(run.first_time)))
 }
 
-fn next_slice(slice: Slice<'_>, windows: u64) -> Option<(Stream, Timestamp)> {
+fn next_slice(slice: Slice<'_>, streams: &[Stream], windows: u64) -> Option<(Stream, Timestamp)> {
     let Slice { run, stream, .. } = slice;
     let rest = TimeRange { from: slice.range().to, to: run.last_time };
     let next = Slice::within(run, stream, rest).next().map(|next| (stream, next.start));
-    next.or_else(|| first_slice(run, &Stream::ALL[stream as usize + 1..], windows))
+    next.or_else(|| first_slice(run, &streams[stream as usize + 1..], windows))
 }

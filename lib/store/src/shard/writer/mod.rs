@@ -31,6 +31,7 @@ use tokio::time::Instant;
 use tracing::warn;
 use tributary_disk::{Batch, Snapshot};
 use tributary_model::Tenant;
+use tributary_proto::link::Levels;
 use tributary_time::Timestamp;
 
 use self::garbage::Garbage;
@@ -75,8 +76,8 @@ pub(crate) struct Writer {
     cleared: u64,
     /// The counts of the writer's work since the store's metrics were last updated.
     pub(crate) done: WriterCounts,
-    /// Whether the cluster's format level allows operation sums.
-    sums_operations: bool,
+    /// The format level up to which the writer may write.
+    format_level: u32,
     /// The merge that is in progress.
     merge: Option<Merge>,
     /// The planned jobs that have not begun yet.
@@ -133,7 +134,7 @@ impl Writer {
             unconfirmed: Vec::new(),
             cleared: 0,
             done: WriterCounts::default(),
-            sums_operations: false,
+            format_level: Levels::SUPPORTED.oldest,
             merge: None,
             jobs: VecDeque::new(),
             garbage: Garbage::new(loaded.garbage.clone()),
@@ -153,10 +154,10 @@ impl Writer {
         writer
     }
 
-    /// Lets compaction make operation sums from now on.
-    pub(crate) fn allow_operation_sums(&mut self) {
-        if !self.sums_operations {
-            self.sums_operations = true;
+    /// Lets the writer use the formats of this level from now on.
+    pub(crate) fn allow_level(&mut self, level: u32) {
+        if level > self.format_level {
+            self.format_level = level;
             self.plan();
         }
     }
@@ -247,7 +248,7 @@ impl Writer {
         if jobs.is_empty() {
             jobs = purges;
         }
-        if jobs.is_empty() && self.sums_operations {
+        if jobs.is_empty() && self.format_level >= Levels::OPERATION_SUMS {
             jobs = schedule.operation_jobs(&self.deletes, is_allowed);
         }
         // A merge in progress will replace runs that these jobs name, and is followed by a new

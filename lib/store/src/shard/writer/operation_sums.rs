@@ -133,7 +133,7 @@ impl Writer {
             let is_usable = |stream: &Stream| {
                 !has_deletes && run.content.slices(*stream) != TimePartition::Month
             };
-            let stream = run.streams().rfind(is_usable).unwrap_or(Stream::Values);
+            let stream = run.complete_streams().rfind(is_usable).unwrap_or(Stream::Values);
             Slice::within(run, stream, day.intersection(run.extent()))
         };
         job.inputs

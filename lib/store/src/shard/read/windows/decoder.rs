@@ -141,6 +141,7 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
             (Stream::Values, Tier::Raw) => &mut self.counts.windows,
             (Stream::Values, Tier::Minutes) => &mut self.counts.minute_rollups,
             (Stream::Values, Tier::Hours) => &mut self.counts.hour_rollups,
+            (Stream::MinuteCounts, _) => &mut self.counts.minute_counts,
             (Stream::FiveMinutes, _) => &mut self.counts.five_minute_sums,
             (Stream::Hours | Stream::Days | Stream::Months, _) => &mut self.counts.hour_sums,
         };

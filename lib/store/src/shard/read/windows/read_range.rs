@@ -37,13 +37,16 @@ pub(super) struct ReadRange {
     pub(super) from: Timestamp,
     /// Decoded windows that end at this time or before need neither their sum nor their buckets.
     pub(super) values_after: Timestamp,
+    /// Whether no window needs its sum or its buckets.
+    pub(super) needs_only_counts: bool,
 }
 
 impl ReadRange {
     pub(super) fn new(request: &WindowRequest<'_>, cutoffs: RetentionCutoffs) -> Self {
         let from = cutoffs.boundary(request.range.from.max(cutoffs.hours));
         let to = cutoffs.boundary(request.range.to).max(from);
-        let values_after = if !request.sums && !request.buckets {
+        let needs_only_counts = !request.sums && !request.buckets;
+        let values_after = if needs_only_counts {
             Timestamp::MAX
         } else if request.counters {
             Timestamp::MIN
@@ -51,6 +54,6 @@ impl ReadRange {
             cutoffs.boundary(request.values_after)
         };
         let decoded = TimeRange { from: if request.counters { Timestamp::MIN } else { from }, to };
-        ReadRange { cutoffs, decoded, from, values_after }
+        ReadRange { cutoffs, decoded, from, values_after, needs_only_counts }
     }
 }

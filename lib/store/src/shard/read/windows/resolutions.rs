@@ -34,7 +34,7 @@ impl Resolutions {
     /// it. It lies between two cuts, the times that no sum may span, and must follow all earlier
     /// ranges.
     pub(super) fn add(&mut self, range: TimeRange) {
-        self.divide(range, &Stream::ALL);
+        self.divide(range, &Stream::FROM_FINE_TO_COARSE);
     }
 
     /// Adds a range whose windows are needed one by one. It must follow all earlier ones.

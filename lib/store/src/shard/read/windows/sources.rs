@@ -148,7 +148,7 @@ impl<'a> Sources<'a> {
             return;
         }
         let resolutions = self.resolutions(run, extent, tier, width);
-        for stream in run.streams() {
+        for stream in Stream::ALL.into_iter().filter(|stream| run.has(*stream)) {
             let ranges = extent.overlapping(resolutions.for_stream(stream));
             let Some((first, last)) = ranges.first().zip(ranges.last()) else { continue };
             let covered = TimeRange { from: first.from, to: last.to }.intersection(extent);
@@ -170,8 +170,11 @@ impl<'a> Sources<'a> {
     /// Chooses the resolution in which each part of a run's time range is read: single windows, or
     /// the coarsest stored sums that the request allows.
     fn resolutions(&self, run: &Run, extent: TimeRange, tier: Tier, width: Millis) -> Resolutions {
-        let ReadRange { decoded, from, cutoffs, .. } = self.range;
-        let mut resolutions = Resolutions::new(run.streams());
+        let ReadRange { decoded, from, .. } = self.range;
+        let inside = extent.intersection(TimeRange { from, ..decoded });
+        let has_minutes = self.reads_minute_counts(run, inside, width);
+        let minute_counts = has_minutes.then_some(Stream::MinuteCounts);
+        let mut resolutions = Resolutions::new(run.complete_streams().chain(minute_counts));
         if self.has_deletes(run) && run.period().to > from {
             resolutions.add_windows(decoded);
             return resolutions;
@@ -192,19 +195,34 @@ impl<'a> Sources<'a> {
         };
         let mut previous = moved(from);
         resolutions.add(TimeRange { from: moved(decoded.from), to: previous });
-        let Some(cuts) = self.cuts else {
+        if self.cuts.is_none() {
             resolutions.add_windows(TimeRange { from: previous, to: decoded.to });
             return resolutions;
-        };
-        let inside = extent.intersection(TimeRange { from, ..decoded });
-        let later = &cuts[cuts.partition_point(|cut| *cut <= inside.from)..];
-        let later = later.iter().map(|cut| cutoffs.boundary(*cut));
-        for cut in later.take_while(|cut| *cut < inside.to).chain([decoded.to]) {
+        }
+        for cut in self.cuts_in(inside).chain([decoded.to]) {
             let to = moved(cut).max(previous);
             resolutions.add(TimeRange { from: previous, to });
             previous = to;
         }
         resolutions
+    }
+
+    /// Whether the counts by the minute replace the windows of a run in this range. With cuts
+    /// inside minutes, the windows would have to be loaded as well.
+    fn reads_minute_counts(&self, run: &Run, range: TimeRange, width: Millis) -> bool {
+        run.has(Stream::MinuteCounts)
+            && self.range.needs_only_counts
+            && self.cuts.is_some()
+            && Millis::MINUTE % width == Millis::ZERO
+            && self.cuts_in(range).all(|cut| cut.offset_in(Millis::MINUTE) == Millis::ZERO)
+    }
+
+    /// The cuts that divide a range, as they apply to stored windows.
+    fn cuts_in(&self, range: TimeRange) -> impl Iterator<Item = Timestamp> {
+        let cuts = self.cuts.unwrap_or_default();
+        let later = &cuts[cuts.partition_point(|cut| *cut <= range.from)..];
+        let later = later.iter().map(|cut| self.range.cutoffs.boundary(*cut));
+        later.take_while(move |cut| *cut < range.to)
     }
 }
 
@@ -215,6 +233,7 @@ fn most_windows(range: TimeRange, stream: Stream, width: Millis) -> u64 {
     let intervals = |length: Millis| range_ms.div_ceil(length.as_ms() as u64);
     let windows = match stream.interval() {
         None => intervals(width),
+        Some(_) if stream == Stream::MinuteCounts => intervals(Millis::MINUTE),
         Some(TimePartition::Part { length }) => SUM_WINDOWS * intervals(length),
         Some(TimePartition::Month) => SUM_WINDOWS * intervals(Millis::from_days(31)),
     };
