@@ -16,6 +16,8 @@ use thiserror::Error;
 use tributary_model::Labels;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
+use crate::slow_searches::guarded_search;
+
 #[derive(Debug, Error)]
 #[error("invalid regular expression in matcher {name}=~{pattern:?}: {reason}")]
 pub struct InvalidRegex {
@@ -51,7 +53,8 @@ enum Pattern {
     /// Dashboards and the service map list thousands, for which an automaton would take long to
     /// build.
     Values(Arc<[String]>),
-    Regex(Regex),
+    /// A compiled expression, and its size in bytes.
+    Regex(Regex, usize),
 }
 
 /// Says which label values a matcher must be tested with. All other values give the same result.
@@ -112,7 +115,11 @@ impl Matcher {
                         pattern: value.clone(),
                         reason,
                     })?;
-                    (Some(Pattern::Regex(regex)), CandidateValues::from_pattern(&value, &pattern))
+                    let bytes = regex.memory_usage();
+                    (
+                        Some(Pattern::Regex(regex, bytes)),
+                        CandidateValues::from_pattern(&value, &pattern),
+                    )
                 }
             }
         };
@@ -142,7 +149,7 @@ impl Matcher {
         match &self.pattern {
             None => 0,
             Some(Pattern::Values(values)) => size_of_val(&**values) + self.value.len(),
-            Some(Pattern::Regex(regex)) => regex.memory_usage(),
+            Some(Pattern::Regex(_, bytes)) => *bytes,
         }
     }
 
@@ -183,7 +190,9 @@ impl Matcher {
             Some(Pattern::Values(values)) => {
                 values.binary_search_by(|listed| (**listed).cmp(value)).is_ok()
             }
-            Some(Pattern::Regex(regex)) => regex.is_match(value),
+            Some(Pattern::Regex(regex, bytes)) => {
+                guarded_search(*bytes, value, || regex.is_match(value))
+            }
         };
         match self.op {
             MatchOp::Equal => value == self.value,

@@ -27,6 +27,7 @@ use super::ranges::over_time::OverTime;
 use super::ranges::rate::Rate;
 use super::ranges::samples::Samples;
 use super::ranges::windows::SelectorRanges;
+use super::relabel::RelabelRows;
 use super::top::Top;
 use crate::annotations::Annotations;
 use crate::error::Error;
@@ -190,11 +191,8 @@ impl Evaluation {
             }
             Op::Absent(labels) => self.absent(labels),
             Op::Relabel(relabel) => {
-                let mut frame = self.pop_vector()?;
-                for labels in &mut frame.labels {
-                    self.meter.take_bytes(relabel.apply(labels).map_err(Error::ResultTooLarge)?)?;
-                }
-                self.push(Operand::Vector(frame.merge_equal_rows()?))
+                let frame = self.pop_vector()?;
+                self.run(RelabelRows { frame, relabel, meter: self.meter.clone() })
             }
             Op::HistogramQuantile => self.histogram_quantile(),
             Op::HistogramFraction => self.histogram_fraction(),

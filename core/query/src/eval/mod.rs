@@ -32,6 +32,7 @@ mod native;
 mod negate;
 mod operator;
 mod ranges;
+mod relabel;
 mod statistics;
 mod top;
 

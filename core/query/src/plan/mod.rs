@@ -37,6 +37,7 @@ pub(crate) use op::{
     Arithmetic, BinaryOp, Comparison, GroupSide, KeptSide, Matching, Op, ScalarFunction, ScanId,
     SetOp,
 };
+pub(crate) use relabel::Relabel;
 pub use rules::Optimization;
 pub(crate) use scan::Scan;
 pub use text::PlanStep;

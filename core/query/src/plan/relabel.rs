@@ -4,7 +4,7 @@ use regex_automata::meta::Regex;
 use regex_automata::util::captures::Captures;
 use regex_automata::util::interpolate;
 use tributary_model::{Labels, Limit, LimitExceeded};
-use tributary_selection::REGEX_SIZE_LIMIT_BYTES;
+use tributary_selection::{REGEX_SIZE_LIMIT_BYTES, guarded_search};
 
 use crate::error::Error;
 use crate::parse::from_go;
@@ -62,6 +62,18 @@ impl Relabel {
         }
     }
 
+    /// About the most work that [`Self::apply`] has with these labels, in the time of computing one
+    /// cell. At worst, a search visits the whole automaton for each byte.
+    pub(crate) fn most_work(&self, labels: &Labels) -> usize {
+        let search = match self {
+            Relabel::Replace { from, regex, .. } => {
+                labels.get(from).unwrap_or_default().len() * (regex.memory_usage() / 64)
+            }
+            Relabel::Join { from, .. } => from.len(),
+        };
+        1 + labels.bytes() / 64 + search
+    }
+
     /// Sets the target label in `labels`, and returns its size in bytes, or 0 if the regular
     /// expression does not match. The length of the value is checked before it is built.
     pub(crate) fn apply(&self, labels: &mut Labels) -> Result<usize, LimitExceeded> {
@@ -69,7 +81,7 @@ impl Relabel {
             Relabel::Replace { to, replacement, from, regex } => {
                 let text = labels.get(from).unwrap_or_default();
                 let mut found = regex.create_captures();
-                regex.captures(text, &mut found);
+                guarded_search(regex.memory_usage(), text, || regex.captures(text, &mut found));
                 if !found.is_match() {
                     return Ok(0);
                 }
