@@ -7,6 +7,8 @@
 //! The result depends on the shard and the members alone. Every node computes it, and leaders move
 //! replicas towards it.
 
+mod tenants;
+
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 
@@ -52,6 +54,11 @@ impl<'a> Ring<'a> {
             placement.push(replicas);
         }
         placement
+    }
+
+    /// The ids of all cores, in the order in which they follow the position of a name.
+    fn order_for(&self, name: &str) -> impl Iterator<Item = u64> {
+        self.ring.calc_candidates(&Name(name.into())).map(|node| node.value)
     }
 
     /// The ids of the cores that hold a shard. They are fewer than [`REPLICAS`] if the cluster has
