@@ -9,9 +9,11 @@
 //! which C++ allocates, the program's code, stacks, and freed memory that was not returned to the
 //! kernel yet. It changes slowly, so it is read from the kernel at intervals.
 //!
-//! The memory of queries is counted apart, in `queries`.
+//! The memory of queries is counted apart, in `queries`. `crash_note` tells the next process whose
+//! work has used up the memory, or has caused a fault.
 
 mod allocators;
+mod crash_note;
 mod queries;
 
 use std::alloc::{GlobalAlloc, Layout};
@@ -21,6 +23,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::time::{Duration, Instant};
 
+pub use crash_note::{erase_crash_note, note_crashes};
 use mimalloc::MiMalloc;
 pub use queries::{
     CountedQuery, QueryBudget, QueryMemoryError, charge_query, check_query, count_read,
@@ -85,7 +88,8 @@ impl ThreadCount {
 
     fn report(&self) {
         let bytes = self.pending.take();
-        ALLOCATED.fetch_add(bytes, Relaxed);
+        let allocated = usize::try_from(ALLOCATED.fetch_add(bytes, Relaxed) + bytes).unwrap_or(0);
+        crash_note::count(bytes, allocated + OTHER_MEMORY.bytes.load(Relaxed) as usize);
         self.freed.set(self.freed.get() - bytes.min(0));
         if self.is_in_query.get() {
             ALLOCATED_BY_QUERIES.fetch_add(bytes, Relaxed);

@@ -19,7 +19,7 @@ use std::task::{Context, Poll};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tributary_model::Tenant;
-use tributary_runtime::{Budget, CpuMeter, Permit, Share};
+use tributary_runtime::{Budget, CpuMeter, Permit, Share, Suspect};
 
 use crate::{ALLOCATED_BY_QUERIES, THREAD_COUNT, queries_bytes};
 
@@ -59,6 +59,8 @@ struct QueryMemory {
     cpu: CpuMeter,
     /// The meter to which `cpu` is added when the query ends.
     payer: OnceLock<Arc<CpuMeter>>,
+    /// The suspect that has begun the query, and to which all its tasks are attributed.
+    suspect: Option<&'static Suspect>,
 }
 
 static MEMORY_LOCK: LazyLock<Budget<Tenant>> = LazyLock::new(|| Budget::new(1));
@@ -95,6 +97,7 @@ impl QueryMemory {
             was_refused: AtomicBool::new(false),
             cpu: CpuMeter::default(),
             payer: OnceLock::new(),
+            suspect: Suspect::current(),
         })
     }
 
@@ -268,6 +271,7 @@ fn count_memory<R>(memory: &Arc<QueryMemory>, step: impl FnOnce() -> R) -> R {
         count.set_in_query(true);
         (is_in_query, count.query_bytes.take())
     });
+    let _suspect = Suspect::enter(memory.suspect);
     let _step = Step { memory, is_in_query, query_bytes, polled };
     step()
 }

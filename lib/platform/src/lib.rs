@@ -2,10 +2,12 @@
 //!
 //! `linux` and `portable` have the same functions, and this crate exports those of its target.
 //! `glibc` has the calls to the GNU C library's allocator, whose fallbacks are in `portable` too.
-//! `unix` has what is the same for both. On Linux, the tests run against both implementations.
+//! `unix` and `fatal_signals` have what is the same for both. On Linux, the tests run against both
+//! implementations.
 //!
 //! The simulator replaces none of these calls, so the code that it runs must not make them.
 
+mod fatal_signals;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod glibc;
 #[cfg(target_os = "linux")]
@@ -19,6 +21,7 @@ mod unix;
 mod platform_test;
 
 pub use c_library::{c_heap_bytes_beyond, limit_c_heaps, trim_c_heaps};
+pub use fatal_signals::on_fatal_signal;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 use glibc as c_library;
 #[cfg(target_os = "linux")]

@@ -3,7 +3,8 @@
 //! - Time: [`Clock`], the [`ClusterClock`] of a core, and [`Backoff`] between retries. A request to
 //!   a server outside the cluster ends with an [`Outcome`], which says whether to retry it.
 //! - Tasks: a [`TaskGroup`] starts and supervises them, [`Shutdown`] tells them to stop, and
-//!   [`off_runtime()`] keeps a long computation from stalling the others.
+//!   [`off_runtime()`] keeps a long computation from stalling the others. A [`Suspect`] says whose
+//!   work has crashed the process.
 //! - Limits: a [`Budget`] of bytes or slots makes work wait, or refuses it. A [`CpuMeter`] adds up
 //!   the CPU time of work.
 //! - The node's own metrics: [`metrics!`] declares a [`Counter`], a [`Gauge`] or a [`Histogram`].
@@ -20,6 +21,7 @@ mod metric_spec;
 mod off_runtime;
 mod outcome;
 mod shutdown;
+mod suspect;
 mod task;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -35,6 +37,7 @@ pub use metric_spec::{Breakdown, MetricKind, MetricSpec};
 pub use off_runtime::{off_runtime, off_runtime_if_large, poll_off_runtime};
 pub use outcome::{Cause, Outcome};
 pub use shutdown::Shutdown;
+pub use suspect::{Crash, Suspect, SuspectGuard};
 pub use task::{Task, TaskFailure, TaskGroup, catch_failure};
 
 /// The declarations of this crate's metrics.
