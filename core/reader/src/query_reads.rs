@@ -49,7 +49,7 @@ pub struct QueryReads {
     environment: Arc<Environment>,
     caches: Arc<MigrationCaches>,
     options: QueryOptions,
-    tenants: Mutex<BTreeMap<Tenant, Arc<TenantShards>>>,
+    tenants: Arc<Mutex<BTreeMap<Tenant, Arc<TenantShards>>>>,
     shared: SharedReads,
 }
 
@@ -73,7 +73,29 @@ impl QueryReads {
         options: QueryOptions,
     ) -> Self {
         let shared = SharedReads::default();
-        QueryReads { environment, caches, options, tenants: Mutex::default(), shared }
+        QueryReads { environment, caches, options, tenants: Arc::default(), shared }
+    }
+
+    /// Begins the reads of another query on the same opening of the shards, and with the ranges that
+    /// are shared so far.
+    #[must_use]
+    pub fn for_another_query(&self) -> Self {
+        QueryReads {
+            environment: Arc::clone(&self.environment),
+            caches: Arc::clone(&self.caches),
+            options: self.options.clone(),
+            tenants: Arc::clone(&self.tenants),
+            shared: self.shared.copy(),
+        }
+    }
+
+    /// Like [`Self::for_another_query`], for a query that is repeated with more memory if it fails. A
+    /// shared read that is too large for it stays available to other queries.
+    #[must_use]
+    pub fn for_small_query(&self) -> Self {
+        let mut reads = self.for_another_query();
+        reads.shared.are_required = true;
+        reads
     }
 
     /// Lets later scans of these ranges share one read of the spans that `request` selects. The

@@ -54,6 +54,11 @@ impl Reader {
         QueryReads::new(Arc::clone(&self.environment), Arc::clone(&self.caches), options)
     }
 
+    /// Whether queries have to ask other cores, because this one lacks a shard or lags in one.
+    pub fn needs_other_cores(&self) -> bool {
+        self.environment.others.as_deref().is_some_and(|others| !others.elsewhere().is_empty())
+    }
+
     /// The view of the cluster's configuration.
     pub fn naming(&self) -> &Naming {
         &self.environment.options.naming

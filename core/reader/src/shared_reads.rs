@@ -24,7 +24,12 @@ use crate::sums::request::Content;
 use crate::sums::shared::SharedSums;
 
 #[derive(Default)]
-pub(crate) struct SharedReads(Mutex<Vec<Arc<SharedRead>>>);
+pub(crate) struct SharedReads {
+    reads: Mutex<Vec<Arc<SharedRead>>>,
+    /// Whether a scan fails if its shared read is too large. Otherwise it is read alone, and so are
+    /// all other scans of that read.
+    pub(crate) are_required: bool,
+}
 
 pub(crate) struct SharedRead {
     tenant: Tenant,
@@ -49,6 +54,11 @@ pub(crate) struct Share {
 }
 
 impl SharedReads {
+    /// Returns a list with the same reads. Those that are added to one list stay out of the other.
+    pub(crate) fn copy(&self) -> Self {
+        SharedReads { reads: Mutex::new(self.reads.lock().clone()), are_required: false }
+    }
+
     /// Lets the scans share a read that differ only in matchers on the label `status`. One of them
     /// has to have none, so that nothing is read that no scan needs.
     pub(crate) fn add_ratios(&self, scans: &[ScanRequest], status: &str) {
@@ -66,7 +76,7 @@ impl SharedReads {
             if is_plain && scans.iter().any(is_part) {
                 let by_status = labels.iter().map(String::as_str).chain([status]);
                 let aggregation = Some(Aggregation::sum_by(by_status));
-                self.0.lock().push(Arc::new(SharedRead {
+                self.reads.lock().push(Arc::new(SharedRead {
                     tenant: whole.tenant.clone(),
                     matchers: whole.matchers.clone(),
                     computation: Computation { aggregation, ..computation.clone() },
@@ -84,7 +94,7 @@ impl SharedReads {
         ranges.dedup();
         let Some((&range, shorter_ranges)) = ranges.split_first() else { return };
         let request = AggregateRequest { function: SampleFunction::Increase { range }, ..request };
-        self.0.lock().push(Arc::new(SharedRead {
+        self.reads.lock().push(Arc::new(SharedRead {
             computation: request.computation(),
             tenant: request.tenant,
             matchers: request.matchers,
@@ -101,7 +111,7 @@ impl SharedReads {
         selector: &Selector,
         computation: &Computation,
     ) -> Option<Share> {
-        let reads = self.0.lock();
+        let reads = self.reads.lock();
         reads.iter().filter(|read| read.tenant == *tenant).find_map(|read| {
             let mut ranges = [&read.computation.range].into_iter().chain(&read.shorter_ranges);
             let range = ranges.position(|range| *range == computation.range)?;

@@ -177,7 +177,7 @@ impl Deltas {
             SharedSums::read(reader, &request, &read.shorter_ranges, read.content).await
         };
         match self.read_sums(context, &read.computation, &read.matchers, work).await {
-            Err(SourceError::TooMuch(_)) => Ok(None),
+            Err(SourceError::TooMuch(_)) if !context.shared.are_required => Ok(None),
             sums => sums,
         }
     }
