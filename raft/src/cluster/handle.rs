@@ -317,6 +317,11 @@ impl Cluster {
         self.node.is_avoided(self.id()) && self.other_cores().iter().any(can_take_over)
     }
 
+    /// Whether a core has last said that it is slow, or that it does not reach the others reliably.
+    pub fn is_avoided(&self, core: u64) -> bool {
+        self.node.is_avoided(core)
+    }
+
     /// For how long a core has not answered heartbeats. It is zero for this core.
     pub fn silence(&self, core: u64) -> Duration {
         self.node.peer(core).map(|peer| peer.silence()).unwrap_or_default()

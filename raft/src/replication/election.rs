@@ -15,7 +15,7 @@ use crate::adapter::instance::Instance;
 use crate::adapter::network::{self, id_from_wire, required_vote};
 use crate::error::ReplicationError;
 use crate::replication::leaderships::Leadership;
-use crate::replication::raft_group::RaftGroup;
+use crate::replication::raft_group::{RaftGroup, max_proposals};
 
 /// The number that is added to a core's rank after a revert of its data folder. Voters call
 /// elections in the order of their ranks, so all others, which may have more entries, call one
@@ -109,7 +109,7 @@ impl RaftGroup {
         // openraft cannot cancel a transfer, so it is asked only once the successor has all
         // entries.
         let ready = async {
-            let permit = self.proposing.clone().acquire_owned().await;
+            let permit = self.proposing.clone().acquire_many_owned(max_proposals(self.id)).await;
             let mut metrics = instance.raft.metrics();
             let has_all = metrics.wait_until(|metrics| {
                 metrics

@@ -12,7 +12,7 @@ use tributary_proto::link::{AppliedEntry, Empty, Forward, ForwardOutcome};
 
 use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
-use crate::replication::raft_group::{RaftGroup, Stage};
+use crate::replication::raft_group::{RaftGroup, Stage, max_proposals};
 
 /// The timeout of a proposal. openraft itself would wait forever.
 pub(crate) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -56,10 +56,10 @@ impl RaftGroup {
         matches!(timeout(limit, applied).await, Ok(Ok(state)) if state.is_some())
     }
 
-    /// Waits for the proposal that is under way, and rejects all later ones. Returns false if the
+    /// Waits for the proposals that are under way, and rejects all later ones. Returns false if the
     /// wait exceeded `limit`.
     pub(crate) async fn finish_proposals(&self, limit: Duration) -> bool {
-        let permit = timeout(limit, self.proposing.acquire()).await;
+        let permit = timeout(limit, self.proposing.acquire_many(max_proposals(self.id))).await;
         self.proposing.close();
         permit.is_ok()
     }

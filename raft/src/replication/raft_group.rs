@@ -36,7 +36,8 @@ pub(crate) struct RaftGroup {
     pub(super) bytes_to_copy: Arc<Gauge>,
     /// Wakes this core as the leader when the state of a follower has changed.
     pub(super) follower_changed: Notify,
-    /// Limits the Raft group to one proposal at a time, since openraft's queue has no limit.
+    /// Limits the proposals that are under way to [`max_proposals`], since openraft's queue has no
+    /// limit.
     pub(super) proposing: Arc<Semaphore>,
     /// Limits the replica to writing one of the leader's append requests at a time, since
     /// openraft's queue has no limit.
@@ -96,7 +97,7 @@ impl RaftGroup {
             heard: Mutex::default(),
             bytes_to_copy: Arc::default(),
             follower_changed: Notify::new(),
-            proposing: Arc::new(Semaphore::new(1)),
+            proposing: Arc::new(Semaphore::new(max_proposals(id) as usize)),
             appending: Arc::new(Semaphore::new(1)),
             replica_lock: Arc::default(),
             proposed: Mutex::default(),
@@ -215,4 +216,10 @@ impl RaftGroup {
         };
         Ok(CatchUpResponse { outcome: Some(outcome) })
     }
+}
+
+/// The number of proposals that a leader takes at once. All cores save the states of their rules all
+/// the time, and one after the other, each would wait for the round trips of all others.
+pub(super) fn max_proposals(id: RaftGroupId) -> u32 {
+    if id == RaftGroupId::RULE_STATES { 16 } else { 1 }
 }
