@@ -100,6 +100,12 @@ impl Tenants {
                     .into(),
             ));
         }
+        if spec.needs_level_3() && self.cluster.membership().level < Levels::SHARED_EVALUATION {
+            return Err(ControlError::Invalid(
+                "release 0.2.0 cannot read some of these settings: first run 'tributary ctl upgrade finish'"
+                    .into(),
+            ));
+        }
         let usual = self.cluster.membership().settings.retention;
         let is_shorter =
             usual.effective(spec.retention).is_shorter_than(usual.effective(known.retention));

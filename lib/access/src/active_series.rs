@@ -11,7 +11,7 @@ const IDLE_MINUTES: u32 = 20;
 const MINUTE: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
-pub(crate) struct ActiveSeries {
+pub struct ActiveSeries {
     began: Instant,
     /// The current minute, counted from `began`.
     minute: u32,
@@ -21,12 +21,12 @@ pub(crate) struct ActiveSeries {
 }
 
 impl ActiveSeries {
-    pub(crate) fn new(now: Instant) -> Self {
+    pub fn new(now: Instant) -> Self {
         ActiveSeries { began: now, minute: 0, last_minute: HashMap::new() }
     }
 
     /// Forgets the series that have become idle, and returns how many are left.
-    pub(crate) fn advance_to(&mut self, now: Instant) -> usize {
+    pub fn advance_to(&mut self, now: Instant) -> usize {
         let minute = (now - self.began).div_duration_f64(MINUTE) as u32;
         if minute > self.minute {
             self.minute = minute;
@@ -38,7 +38,7 @@ impl ActiveSeries {
 
     /// Records a sample, and returns whether its series is new. A series that is active already
     /// always passes, so that dashboards keep working while new ones are rejected.
-    pub(crate) fn admit(&mut self, id: SeriesId, limit: Limit) -> Result<bool, LimitExceeded> {
+    pub fn admit(&mut self, id: SeriesId, limit: Limit) -> Result<bool, LimitExceeded> {
         if let Some(last) = self.last_minute.get_mut(&(id.0 as u64)) {
             *last = self.minute;
             return Ok(false);

@@ -41,6 +41,7 @@ mod tenant_registry;
 
 pub use access::Access;
 pub use account::{Account, Volume};
+pub use active_series::ActiveSeries;
 pub use allowed_hosts::AllowedHosts;
 pub use authorize::{Caller, Denied, KeyPolicy, Permission};
 pub use cardinality::{Restrictions, TemplateMode, TenantTemplates};

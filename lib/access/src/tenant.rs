@@ -36,6 +36,16 @@ impl TenantSpec {
             names.is_some() || job.is_some() || cutover.is_some() || !prices.0.is_empty();
         has_views || spans.needs_level_2() || self.limits.rules.or(self.limits.rule_bytes).is_some()
     }
+
+    /// Whether the tenant uses a setting that release 0.2.0 does not know, and so needs format
+    /// level 3.
+    pub fn needs_level_3(&self) -> bool {
+        let Limits { rule_memory, rule_dependencies, alert_bytes, .. } = self.limits;
+        let Limits { recorded_bytes, recorded_series, .. } = self.limits;
+        [rule_memory, rule_dependencies, alert_bytes, recorded_bytes, recorded_series]
+            .iter()
+            .any(Option::is_some)
+    }
 }
 
 /// How long each tier of the tenant's data is kept.
@@ -89,6 +99,21 @@ pub struct Limits {
     /// The size of the tenant's rule files and SLOs that such a key may apply, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule_bytes: Option<u64>,
+    /// The memory that the tenant's rules may take when they are parsed, in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule_memory: Option<u64>,
+    /// The number of pairs of a selector and a rule whose results it may read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule_dependencies: Option<u64>,
+    /// The size of all alerts of the tenant's rules, and of their notifications that wait.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert_bytes: Option<u64>,
+    /// The size of the latest results of all recording rules, in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recorded_bytes: Option<u64>,
+    /// The number of series to which the tenant's rules have lately written.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recorded_series: Option<u64>,
 }
 
 /// The limits that the series of a tenant's remote write requests have to meet.
@@ -118,6 +143,11 @@ impl Limits {
             (Limit::LABELS_PER_INFO_SERIES.name, self.labels_per_info_series),
             (Limit::RULES.name, self.rules),
             (Limit::RULE_BYTES.name, self.rule_bytes),
+            (Limit::RULE_MEMORY.name, self.rule_memory),
+            (Limit::RULE_DEPENDENCIES.name, self.rule_dependencies),
+            (Limit::ALERT_BYTES.name, self.alert_bytes),
+            (Limit::RECORDED_BYTES.name, self.recorded_bytes),
+            (Limit::RECORDED_SERIES.name, self.recorded_series),
         ];
         limits.into_iter().filter_map(|(name, limit)| Some((name, limit?)))
     }

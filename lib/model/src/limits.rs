@@ -3,7 +3,7 @@
 //!
 //! A limit is checked where the request arrives, before the work that it bounds. The limits of a
 //! shard are checked again when an entry is applied, since an edge can be stolen. A tenant's file
-//! can change the first six, `rules` and `rule_bytes`.
+//! can change the first six, and those from `rules` to `recorded_series`.
 
 use thiserror::Error;
 use tributary_time::Millis;
@@ -86,6 +86,11 @@ limits! {
 
     RULES "rules" = 2000, "rules of a tenant";
     RULE_BYTES "rule_bytes" = 512 << 10, "bytes in the rule files of a tenant";
+    RULE_MEMORY "rule_memory" = 64 << 20, "bytes of memory for the parsed rules of a tenant";
+    RULE_DEPENDENCIES "rule_dependencies" = 100_000, "pairs of a selector and a rule whose results it may read";
+    ALERT_BYTES "alert_bytes" = 32 << 20, "bytes in the alerts of a tenant";
+    RECORDED_BYTES "recorded_bytes" = 16 << 20, "bytes in the latest results of a tenant's recording rules";
+    RECORDED_SERIES "recorded_series" = 1_000_000, "active series that the rules of a tenant write";
     RULE_GROUP_BYTES "rule_group_bytes" = 512 << 10, "bytes in a rule group";
     RULE_FILE_NAME_BYTES "rule_file_name_bytes" = 255, "bytes in the name of a rule file";
 

@@ -57,6 +57,9 @@ impl Levels {
     pub const RULES_OF_TEAMS: u32 = 2;
     /// From this level on, the store keeps the counts of aggregates by the minute (decision 0136).
     pub const MINUTE_COUNTS: u32 = 3;
+    /// From this level on, each core evaluates the rules of some tenants, and an operator can raise
+    /// the budgets of a tenant's rules (decisions 0137 and 0138).
+    pub const SHARED_EVALUATION: u32 = 3;
 
     /// The level at which an edge with these levels and a cluster of `level` talk to each other.
     pub fn edge_level_in(self, level: u32) -> u32 {

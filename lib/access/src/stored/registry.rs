@@ -66,7 +66,12 @@ stored_struct!(Limits {
     labels_per_series,
     labels_per_info_series,
     rules,
-    rule_bytes
+    rule_bytes,
+    rule_memory,
+    rule_dependencies,
+    alert_bytes,
+    recorded_bytes,
+    recorded_series
 });
 stored_struct!(MetricRules {
     dimensions,
