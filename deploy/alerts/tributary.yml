@@ -599,6 +599,16 @@ groups:
           description: "The rules in an unreadable file are not evaluated. If the saved state is unreadable, its alerts start again as inactive."
           runbook: docs/guides/operations.md#tributaryrulesunreadable
 
+      # The range bridges a move of the tenant to another core.
+      - alert: TributaryRulesPaused
+        expr: max by (tenant, kind) (last_over_time(tributary_rules_paused{cause="crash"}[1m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The {{ $labels.kind }} of the tenant {{ $labels.tenant }} are paused, because they crash the cores."
+          description: "They record nothing and send no alerts until an operator resumes them. All other rules run."
+          runbook: docs/guides/operations.md#tributaryrulespaused
+
       # Evaluations wait for about a minute while an edge is late.
       - alert: TributaryRuleGroupLagging
         expr: max by (tenant, file, rule_group) (last_over_time(tributary_rule_group_lag_seconds[1m])) > 180

@@ -334,6 +334,19 @@ tests:
           - { labels: '{alertname="TributarySamplesRejected", tenant="shop", reason="active_series", severity="warning"}', value: 1 }
           - { labels: '{alertname="TributaryRulesUnreadable", tenant="shop", severity="critical"}', value: 1 }
 
+  - name: rules that were paused after a crash cause an alert, and those that an operator has paused do not
+    interval: 15s
+    input_series:
+      - series: 'tributary_rules_paused{tenant="shop", kind="rules", cause="crash"}'
+        values: 1x8
+      - series: 'tributary_rules_paused{tenant="depot", kind="rules", cause="operator"}'
+        values: 1x8
+    promql_expr_test:
+      - expr: sum without (alertstate) (ALERTS{alertname="TributaryRulesPaused", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="TributaryRulesPaused", tenant="shop", kind="rules", severity="critical"}', value: 1 }
+
   - name: failing queries cause an alert, however many remote writes and health checks succeed
     interval: 15s
     input_series:

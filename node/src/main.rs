@@ -379,6 +379,7 @@ fn run<F: Future<Output = Result<()>>>(
         .unwrap_or_else(|panic| Err(TaskFailure::from_panic("the main task", &*panic).into()));
     // Do not wait for blocking tasks: all acknowledged data is on disk.
     runtime.shutdown_background();
+    tributary_memory::erase_crash_note();
     match (ended, format) {
         (Ok(()), _) => Ok(SUCCESS),
         (Err(error), _) if matches!(error.downcast_ref(), Some(CoreError::Membership(end)) if end.needs_restart()) =>

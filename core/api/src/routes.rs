@@ -60,9 +60,9 @@ pub fn routes(api: Api) -> Routes {
     let cache = ResponseCache::new(api.storage().cluster.access().clone());
     let shared = finished(admitted(reads()))
         .map(|router| router.route_layer(from_fn_with_state(cache, share)));
-    let others = admitted(parsing().merge(same_origin(deletes())))
+    let others = admitted(parsing().merge(same_origin(deletes().merge(ruler_reads()))))
         .merge(statuses())
-        .merge(same_origin(operations().merge(rule_groups())));
+        .merge(same_origin(operations().merge(ruler_changes())));
     shared
         .merge(finished(others.map(|router| router.fallback(no_such_path))))
         .map(|router| router.with_state(api.clone()))
@@ -135,22 +135,40 @@ fn operations() -> Routes<Api> {
         .route(Post, "/api/v1/admin/tsdb/scrub", Operate, admin::scrub, "Checks all stored data for damage.")
 }
 
-/// The routes of the ruler configuration API, under three prefixes. `mimirtool` and Alloy use the
-/// first, Grafana the second, and Cortex's tools the third.
+/// Merges the routes of the ruler configuration API under its three prefixes. `mimirtool` and Alloy
+/// use the first, Grafana the second, and Cortex's tools the third.
+macro_rules! under_ruler_prefixes {
+    ($routes:ident) => {
+        $routes!("/prometheus/config/v1/rules")
+            .merge($routes!("/config/v1/rules"))
+            .merge($routes!("/api/prom/rules"))
+    };
+}
+
 #[rustfmt::skip]
-fn rule_groups() -> Routes<Api> {
-    macro_rules! under {
+fn ruler_reads() -> Routes<Api> {
+    macro_rules! routes {
         ($prefix:literal) => {
             Routes::default()
                 .route(Get, $prefix, ReadRules, ruler::list, "Lists the rule groups by namespace, in YAML.")
                 .route(Get, concat!($prefix, "/{namespace}"), ReadRules, ruler::namespace, "Lists the rule groups of a namespace.")
+                .route(Get, concat!($prefix, "/{namespace}/{name}"), ReadRules, ruler::group, "Returns a rule group.")
+        };
+    }
+    under_ruler_prefixes!(routes)
+}
+
+#[rustfmt::skip]
+fn ruler_changes() -> Routes<Api> {
+    macro_rules! routes {
+        ($prefix:literal) => {
+            Routes::default()
                 .route(Post, concat!($prefix, "/{namespace}"), ChangeRules, ruler::put_group, "Adds or replaces a rule group.")
                 .route(Delete, concat!($prefix, "/{namespace}"), ChangeRules, ruler::delete_namespace, "Deletes a namespace.")
-                .route(Get, concat!($prefix, "/{namespace}/{name}"), ReadRules, ruler::group, "Returns a rule group.")
                 .route(Delete, concat!($prefix, "/{namespace}/{name}"), ChangeRules, ruler::delete_group, "Deletes a rule group.")
         };
     }
-    under!("/prometheus/config/v1/rules").merge(under!("/config/v1/rules")).merge(under!("/api/prom/rules"))
+    under_ruler_prefixes!(routes)
 }
 
 /// The middleware of all routes. It counts errors, refuses on an edge what only cores do, and turns

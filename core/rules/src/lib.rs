@@ -1,4 +1,4 @@
-//! Recording rules, alerts and SLOs. One core of a cluster evaluates them, and each timestamp once.
+//! Recording rules, alerts and SLOs. One core evaluates those of a tenant, each timestamp once.
 //!
 //! ```text
 //! rule files, SLOs ─▶ catalogue ─▶ for each rule group and timestamp:
@@ -14,7 +14,8 @@
 //! The modules are layers, and each imports only from those below it:
 //!
 //! ```text
-//! evaluator      the role, the tasks of rule groups and incidents, backfills, notifications, remote write
+//! evaluator      the assignment of tenants, the tasks of rule groups and incidents, backfills,
+//!                notifications, remote write
 //! cluster        what any core knows and changes: files, the catalogue, saved states, incidents
 //! slo            objectives, their rules and their budgets
 //! unit_test      the tests that people write for promtool
@@ -28,15 +29,16 @@ mod definition;
 mod duration;
 mod evaluation;
 mod evaluator;
+mod shortened;
 pub mod slo;
 mod template;
 pub mod unit_test;
 
 pub use cluster::alertmanager_target::{AlertmanagerClient, AlertmanagerTarget};
 pub use cluster::backfill::{Backfill, Outages, RuleFilter};
-pub use cluster::catalogue::BUILT_IN;
 pub use cluster::health::RulesHealth;
 pub use cluster::remote_write_target::{RemoteWriteClient, RemoteWriteTarget};
+pub use cluster::rule_file::BUILT_IN;
 pub use cluster::scheduled_group::ScheduledGroup;
 pub use cluster::takeover::Takeover;
 pub use cluster::teams::Author;

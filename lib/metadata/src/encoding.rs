@@ -19,7 +19,7 @@ use super::raft_group_id::RaftGroupId;
 use super::registrations::{Applicant, Registration, Registrations, Token};
 use super::restored::RestoredState;
 use super::rollout::{Installation, Rollout, RolloutChange, UpgradeLock};
-use super::rule_states::{Evaluator, RuleChange, RuleStates};
+use super::rule_states::{Evaluator, RuleChange, RuleStates, TenantEvaluators};
 use super::settings::{RetentionPolicy, Settings};
 use super::sign_outs::SignOuts;
 
@@ -96,7 +96,8 @@ stored_struct!(Rollout { latest, nodes });
 stored_struct!(Installation { release, is_automatic, lock, failures });
 stored_struct!(UpgradeLock { release, until as until_ms });
 stored_struct!(Applicant { token, key, is_core, wanted_name, now as now_ms, region, hosts });
-stored_struct!(RuleStates { evaluator, states });
+stored_struct!(RuleStates { evaluator, states, tenants });
+stored_struct!(TenantEvaluators { by_tenant });
 stored_struct!(Evaluator { core, epoch });
 stored_struct!(BackupState {
     id,
@@ -172,6 +173,7 @@ stored_enum!(BackupChange in backup_change {
 } wrapping Verified);
 stored_enum!(RuleChange in rule_change {
     PutStates { evaluator, states },
+    AssignTenants { replaced, evaluator, tenants },
 } wrapping Claim);
 
 stored_field!(MetadataCommand as Bytes, |command| command.encode(), |bytes| Stored::decode(&bytes));

@@ -47,7 +47,8 @@ pub use rejection::Rejection;
 pub use restored::{RestoredState, Survivors};
 pub use rollout::{Installation, LockRejection, Rollout, RolloutChange, UpgradeLock, archive_of};
 pub use rule_states::{
-    DocumentChanges, Documents, Evaluator, RuleChange, RuleStates, document_digest,
+    DocumentChanges, Documents, Evaluator, RuleChange, RuleStates, TenantEvaluators,
+    document_digest,
 };
 pub use settings::{RetentionPolicy, Settings};
 pub use sign_outs::SignOuts;

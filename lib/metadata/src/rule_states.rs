@@ -1,4 +1,4 @@
-//! The evaluation progress of the rules, and the core that evaluates them.
+//! The evaluation progress of the rules, and the cores that evaluate them.
 //!
 //! Each evaluation changes a state. So the states have a Raft group of their own, in which they
 //! delay no change of the cluster metadata. This crate keeps the documents without reading them.
@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tributary_model::Tenant;
 
 use crate::rejection::Rejection;
 
@@ -16,45 +17,71 @@ pub type DocumentChanges = BTreeMap<Arc<str>, Option<Bytes>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleStates {
+    /// The fencing token of all writes. It changes whenever a tenant gets another evaluator.
     pub evaluator: Evaluator,
 
     /// The states of rule groups and of backfills.
     pub states: Documents,
+
+    /// The evaluator of each tenant. Before format level 3 this is `None`, and `evaluator` has all
+    /// tenants.
+    pub tenants: Option<Arc<TenantEvaluators>>,
 }
 
-/// The core that evaluates rules. Each new one has a higher epoch, by which writes of earlier ones
-/// are rejected.
+/// A core that evaluates rules, and the epoch at which it has begun. Each new one has a higher
+/// epoch, by which writes of earlier ones are rejected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Evaluator {
     pub core: u64,
     pub epoch: u64,
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TenantEvaluators {
+    pub by_tenant: BTreeMap<Tenant, Evaluator>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuleChange {
+    /// Begins a new epoch. Tenants that have an evaluator of their own keep it.
     Claim(Evaluator),
 
     /// Writes or deletes states of rule groups and backfills. It is rejected unless `evaluator` is
-    /// the current evaluator of rules, or is `None`, which stands for an operator.
-    PutStates {
-        evaluator: Option<Evaluator>,
-        states: DocumentChanges,
-    },
+    /// the current fencing token, or is `None`, which stands for an operator.
+    PutStates { evaluator: Option<Evaluator>, states: DocumentChanges },
+
+    /// Begins a new epoch, and replaces the evaluators of all tenants. It is rejected unless
+    /// `replaced` is the current fencing token.
+    AssignTenants { replaced: Evaluator, evaluator: Evaluator, tenants: Arc<TenantEvaluators> },
 }
 
 impl RuleStates {
+    /// The evaluator of a tenant's rules, if it has one.
+    pub fn evaluator_of(&self, tenant: &Tenant) -> Option<Evaluator> {
+        match &self.tenants {
+            Some(tenants) => tenants.by_tenant.get(tenant).copied(),
+            None => (self.evaluator.epoch > 0).then_some(self.evaluator),
+        }
+    }
+
     pub(crate) fn apply(&mut self, change: RuleChange) -> Result<(), Rejection> {
         match change {
             RuleChange::Claim(claimant) if claimant.epoch > self.evaluator.epoch => {
                 self.evaluator = claimant;
             }
-            RuleChange::Claim(other) | RuleChange::PutStates { evaluator: Some(other), .. }
+            RuleChange::Claim(other)
+            | RuleChange::PutStates { evaluator: Some(other), .. }
+            | RuleChange::AssignTenants { replaced: other, .. }
                 if other != self.evaluator =>
             {
                 return Err(Rejection::OtherEvaluator);
             }
             RuleChange::Claim(_) => {}
             RuleChange::PutStates { states, .. } => put(&mut self.states, states),
+            RuleChange::AssignTenants { evaluator, tenants, .. } => {
+                self.evaluator = evaluator;
+                self.tenants = Some(tenants);
+            }
         }
         Ok(())
     }
@@ -78,6 +105,25 @@ pub(crate) fn put(documents: &mut Documents, changes: DocumentChanges) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_assignment_that_has_missed_another_one_is_rejected() {
+        let [first, second, third] = [1, 2, 3].map(|core| Evaluator { core, epoch: core });
+        let assign = |replaced, evaluator| {
+            let by_tenant = [(Tenant::default(), evaluator)].into();
+            let tenants = Arc::new(TenantEvaluators { by_tenant });
+            RuleChange::AssignTenants { replaced, evaluator, tenants }
+        };
+        let mut rules = RuleStates::default();
+        rules.apply(RuleChange::Claim(first)).unwrap();
+        assert_eq!(rules.evaluator_of(&Tenant::system()), Some(first));
+
+        rules.apply(assign(first, second)).unwrap();
+        assert_eq!(rules.apply(assign(first, third)), Err(Rejection::OtherEvaluator));
+        rules.apply(RuleChange::Claim(third)).unwrap();
+        assert_eq!(rules.evaluator_of(&Tenant::default()), Some(second));
+        assert_eq!(rules.evaluator_of(&Tenant::system()), None);
+    }
 
     #[test]
     fn only_the_newest_evaluator_changes_states() {

@@ -9,16 +9,17 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use tributary_admin_proto::{
     ApplyRulesRequest, BackfillRequest, BackfillStatus, DeleteRulesRequest, GetRuleFileRequest,
-    ListRulesResponse, RuleFile, RuleGap, RuleGroupStatus, RulesOfTenant,
+    ListRulesResponse, PauseRulesRequest, RuleEvaluation, RuleFile, RuleGap, RuleGroupStatus,
+    RulesOfTenant,
 };
 use tributary_model::rfc3339;
-use tributary_rules::{format_duration, parse_duration};
+use tributary_rules::{BUILT_IN, format_duration, parse_duration};
 use tributary_runtime::{Clock, SystemClock};
 use tributary_time::{Millis, Timestamp};
 
 use crate::client::{AdminArgs, Denied, Output, print_json};
 use crate::rule_checks::{check, test};
-use crate::table::{age, table};
+use crate::table::{age, printable, table, time};
 
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 
@@ -51,7 +52,8 @@ pub enum RuleCommand {
         #[command(flatten)]
         tenant_args: TenantArgs,
     },
-    /// Lists the rule groups, their errors, and the periods that need a backfill
+    /// Lists the rule groups and their rules, with their lag, cost, errors and warnings, and the
+    /// periods that need a backfill
     List(TenantArgs),
     /// Prints a rule file of the cluster
     Show {
@@ -66,6 +68,16 @@ pub enum RuleCommand {
         #[command(flatten)]
         tenant_args: TenantArgs,
     },
+    /// Stops evaluating a tenant's own rules until they are resumed. Their alerts resolve
+    Pause {
+        /// Also pauses the tenant's SLOs and its search for incidents
+        #[arg(long)]
+        slos: bool,
+        #[command(flatten)]
+        tenant_args: TenantArgs,
+    },
+    /// Evaluates a tenant's paused rules again, from where they have stopped
+    Resume(TenantArgs),
     /// Evaluates recording rules over a past time range in the background, and replaces recorded
     /// values that differ
     Backfill(BackfillArgs),
@@ -124,17 +136,25 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
                 .collect();
             let request =
                 tenant_args.request(ApplyRulesRequest { tenant: tenant.clone(), files })?;
-            admin.call(async |core| core.apply_rules(request).await).await?;
+            let changed = admin.call(async |core| core.apply_rules(request).await).await?;
             match admin.output {
                 Output::Json => print_json(&json!({ "applied": names })),
                 Output::Table => print!("{lines}"),
             }
+            for pause in changed.pauses {
+                eprintln!("Paused: {pause}");
+            }
         }
         RuleCommand::List(tenant_args) => {
             match (list(&tenant_args).await?, tenant_args.admin.output) {
-                (ListRulesResponse { groups, backfills, unreadable }, Output::Json) => {
+                (
+                    ListRulesResponse { groups, backfills, unreadable, pauses, evaluator },
+                    Output::Json,
+                ) => {
                     print_json(&json!({
+                        "evaluator": evaluator,
                         "unreadable": unreadable,
+                        "pauses": pauses,
                         "groups": groups.iter().map(group_to_json).collect::<Vec<_>>(),
                         "backfills": backfills.iter().map(backfill_to_json).collect::<Vec<_>>(),
                     }));
@@ -163,6 +183,8 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
                 }
             }
         }
+        RuleCommand::Pause { slos, tenant_args } => pause(tenant_args, slos).await?,
+        RuleCommand::Resume(tenant_args) => resume(tenant_args).await?,
         RuleCommand::Backfill(args) => backfill(args).await?,
         RuleCommand::Check { files } => {
             for (file, rules) in check(&files)? {
@@ -177,6 +199,32 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
 async fn list(tenant_args: &TenantArgs) -> Result<ListRulesResponse> {
     let request = tenant_args.request(RulesOfTenant { tenant: tenant_args.tenant.clone() })?;
     tenant_args.admin.call(async |core| core.list_rules(request).await).await
+}
+
+async fn pause(TenantArgs { tenant, admin }: TenantArgs, includes_slos: bool) -> Result<()> {
+    let request = PauseRulesRequest { tenant: tenant.clone(), includes_slos };
+    admin.call(async |core| core.pause_rules(request).await).await?;
+    let paused = if includes_slos { "rules, SLOs and incidents" } else { "rules" };
+    match admin.output {
+        Output::Json => print_json(&json!({ "paused": tenant })),
+        Output::Table => println!(
+            "The {paused} of the tenant {tenant} are paused. 'tributary ctl rule resume --tenant {tenant}' resumes them."
+        ),
+    }
+    Ok(())
+}
+
+async fn resume(TenantArgs { tenant, admin }: TenantArgs) -> Result<()> {
+    let request = RulesOfTenant { tenant: tenant.clone() };
+    let was_paused = admin.call(async |core| core.resume_rules(request).await).await?.was_paused;
+    match admin.output {
+        Output::Json => print_json(&json!({ "tenant": tenant, "was_paused": was_paused })),
+        Output::Table if was_paused => {
+            println!("Nothing of the tenant {tenant} is paused any more.");
+        }
+        Output::Table => println!("The rules of the tenant {tenant} were not paused."),
+    }
+    Ok(())
 }
 
 async fn backfill(
@@ -220,9 +268,11 @@ async fn backfill(
     Ok(())
 }
 
-fn print_list(ListRulesResponse { groups, backfills, unreadable }: &ListRulesResponse) {
-    let header = ["FILE", "GROUP", "RULES", "INTERVAL", "EVALUATED", "TOOK", "FIRING", "PENDING"]
-        .map(str::to_owned);
+fn print_list(list: &ListRulesResponse) {
+    let ListRulesResponse { groups, backfills, unreadable, pauses, evaluator } = list;
+    let header =
+        ["FILE", "GROUP", "RULES", "INTERVAL", "EVALUATED", "LAG", "TOOK", "FIRING", "PENDING"]
+            .map(str::to_owned);
     let rows = groups.iter().map(|group| {
         let RuleGroupStatus {
             file,
@@ -230,35 +280,52 @@ fn print_list(ListRulesResponse { groups, backfills, unreadable }: &ListRulesRes
             rules,
             interval_ms,
             evaluated_ms,
+            lag_ms,
             seconds,
             firing,
             pending,
             ..
         } = group.clone();
-        let took = format!("{:.0} ms", seconds * 1000.0);
+        let lag = lag_ms.map(|lag_ms| Millis::from_ms(lag_ms).to_duration());
         [
             file,
             name,
             rules.to_string(),
             format_duration(Millis::from_ms(interval_ms)),
             age(evaluated_ms),
-            took,
+            lag.map_or("-".into(), |lag| time(lag.as_secs())),
+            took(seconds),
             firing.to_string(),
             pending.to_string(),
         ]
     });
     print!("{}", table([header].into_iter().chain(rows).collect()));
+    print_evaluations(groups);
+    if !evaluator.is_empty() {
+        println!("\nEvaluator: {evaluator}");
+    }
+    for pause in pauses {
+        println!("Paused: {pause}");
+    }
     for error in unreadable {
         println!("Error: {error}");
     }
-    let mut gaps = BTreeMap::<_, Vec<&str>>::new();
+    let mut gaps = BTreeMap::<_, Vec<String>>::new();
     for group in groups {
         for error in &group.errors {
             println!("Error in the rule group {} of {}: {error}", group.name, group.file);
         }
+        for RuleEvaluation { rule, warnings, .. } in &group.evaluations {
+            for warning in warnings {
+                let warning = printable(&format!("{rule}: {warning}"));
+                println!("Warning in the rule group {} of {}: {warning}", group.name, group.file);
+            }
+        }
         for RuleGap { from_ms, to_ms, reason } in &group.gaps {
             let [from, to] = [*from_ms, *to_ms].map(Timestamp::from_ms);
-            gaps.entry((from, to, reason)).or_default().push(&group.name);
+            gaps.entry((from, to, reason))
+                .or_default()
+                .push(format!("{} of {}", group.name, group.file));
         }
     }
     for ((from, to, reason), groups) in &gaps {
@@ -276,6 +343,30 @@ fn print_list(ListRulesResponse { groups, backfills, unreadable }: &ListRulesRes
             print_backfill(backfill);
         }
     }
+}
+
+/// Prints the cost of each rule's last evaluation, unless no rule has been evaluated. The built-in
+/// rules are left out, since they are many, and users cannot change them.
+fn print_evaluations(groups: &[RuleGroupStatus]) {
+    let mut rows = vec![["FILE", "GROUP", "RULE", "TOOK", "RESULTS"].map(str::to_owned)];
+    for group in groups.iter().filter(|group| !group.file.starts_with(BUILT_IN)) {
+        for evaluation in &group.evaluations {
+            rows.push([
+                group.file.clone(),
+                group.name.clone(),
+                evaluation.rule.clone(),
+                took(evaluation.seconds),
+                evaluation.results.to_string(),
+            ]);
+        }
+    }
+    if rows.len() > 1 {
+        print!("\n{}", table(rows));
+    }
+}
+
+fn took(seconds: f32) -> String {
+    format!("{:.0} ms", seconds * 1000.0)
 }
 
 pub(crate) fn print_file(yaml: &str, output: Output) -> Result<()> {
@@ -313,11 +404,22 @@ fn group_to_json(group: &RuleGroupStatus) -> Value {
         "rules": group.rules,
         "interval_ms": group.interval_ms,
         "evaluated_ms": group.evaluated_ms,
+        "lag_ms": group.lag_ms,
         "seconds": group.seconds,
         "firing": group.firing,
         "pending": group.pending,
         "errors": group.errors,
         "gaps": group.gaps.iter().map(gap).collect::<Vec<_>>(),
+        "evaluations": group.evaluations.iter().map(evaluation_to_json).collect::<Vec<_>>(),
+    })
+}
+
+fn evaluation_to_json(evaluation: &RuleEvaluation) -> Value {
+    json!({
+        "rule": evaluation.rule,
+        "seconds": evaluation.seconds,
+        "results": evaluation.results,
+        "warnings": evaluation.warnings,
     })
 }
 

@@ -2,18 +2,24 @@
 
 use tonic::Status;
 use tributary_admin_proto::{
-    BackfillRequest, BackfillStatus, ListRulesResponse, RuleGap, RuleGroupStatus,
+    BackfillRequest, BackfillStatus, ListRulesResponse, RuleEvaluation, RuleGap, RuleGroupStatus,
 };
+use tributary_core::CoreHandle;
 use tributary_model::Tenant;
 use tributary_rules::{Backfill, Gap, GroupStatus, RuleFilter, Rules};
-use tributary_time::Timestamp;
+use tributary_time::{Millis, Timestamp};
 
 use super::status::status;
 
-pub(super) fn list(rules: &Rules, tenant: &Tenant) -> ListRulesResponse {
+pub(super) fn list(core: &CoreHandle, tenant: &Tenant) -> ListRulesResponse {
+    let CoreHandle { rules, cluster, .. } = core;
+    let now = cluster.now();
+    let evaluator = cluster.rule_states().evaluator_of(tenant);
     ListRulesResponse {
-        groups: rules.groups(tenant).into_iter().map(group_status).collect(),
+        evaluator: evaluator.map(|known| cluster.membership().name(known.core)).unwrap_or_default(),
+        groups: rules.groups(tenant).into_iter().map(|group| group_status(group, now)).collect(),
         unreadable: rules.unreadable(tenant),
+        pauses: rules.pauses(tenant),
         backfills: rules
             .backfills(tenant)
             .into_iter()
@@ -33,7 +39,9 @@ pub(super) async fn start_backfill(
     Ok(backfill_status(rules, tenant, backfill.map_err(status)?))
 }
 
-fn group_status(GroupStatus { scheduled, state }: GroupStatus) -> RuleGroupStatus {
+fn group_status(status: GroupStatus, now: Timestamp) -> RuleGroupStatus {
+    let lag_ms = status.lag(now).map(Millis::as_ms);
+    let GroupStatus { scheduled, state } = status;
     let group = &scheduled.group;
     let rules = || group.rules.iter().filter_map(|rule| Some((rule, state.for_rule(rule)?)));
     let alerts = |wanted| {
@@ -42,6 +50,12 @@ fn group_status(GroupStatus { scheduled, state }: GroupStatus) -> RuleGroupStatu
             .filter(|alert| alert.state() == Some(wanted))
             .count() as u32
     };
+    let evaluations = rules().map(|(rule, state)| RuleEvaluation {
+        rule: rule.name.clone(),
+        seconds: state.seconds,
+        results: state.results,
+        warnings: state.warnings.clone(),
+    });
     RuleGroupStatus {
         file: scheduled.file.clone(),
         name: group.name.clone(),
@@ -64,6 +78,8 @@ fn group_status(GroupStatus { scheduled, state }: GroupStatus) -> RuleGroupStatu
                 reason,
             })
             .collect(),
+        lag_ms,
+        evaluations: evaluations.collect(),
     }
 }
 

@@ -240,12 +240,14 @@ impl Admin for AdminService {
             .map(|RuleFile { name, yaml }| FileChange { name, text: yaml })
             .collect();
         self.core.rules.apply(&tenant, author, files).await.map_err(status)?;
-        Ok(Response::new(RulesChanged {}))
+        Ok(Response::new(RulesChanged { pauses: self.core.rules.pauses(&tenant) }))
     }
 
     async fn list_rules(&self, request: Request<RulesOfTenant>) -> Answer<ListRulesResponse> {
         let (tenant, _) = self.owner_of_rules(&request, &request.get_ref().tenant)?;
-        Ok(Response::new(rules::list(&self.core.rules, &tenant)))
+        let _slot = self.core.rules.admit(&tenant).await;
+        let list = || rules::list(&self.core, &tenant);
+        Ok(Response::new(tributary_runtime::off_runtime(list)))
     }
 
     async fn get_rule_file(&self, request: Request<GetRuleFileRequest>) -> Answer<RuleFile> {
@@ -258,7 +260,19 @@ impl Admin for AdminService {
     async fn delete_rules(&self, request: Request<DeleteRulesRequest>) -> Answer<RulesChanged> {
         let (tenant, author) = self.owner_of_rules(&request, &request.get_ref().tenant)?;
         self.core.rules.delete(&tenant, author, &request.get_ref().names).await.map_err(status)?;
-        Ok(Response::new(RulesChanged {}))
+        Ok(Response::new(RulesChanged::default()))
+    }
+
+    async fn pause_rules(&self, request: Request<PauseRulesRequest>) -> Answer<RulesChanged> {
+        let PauseRulesRequest { tenant, includes_slos } = request.into_inner();
+        self.core.rules.pause(&self.tenant(&tenant)?, includes_slos).await.map_err(status)?;
+        Ok(Response::new(RulesChanged::default()))
+    }
+
+    async fn resume_rules(&self, request: Request<RulesOfTenant>) -> Answer<ResumeRulesResponse> {
+        let tenant = self.tenant(&request.get_ref().tenant)?;
+        let was_paused = self.core.rules.resume(&tenant).await.map_err(status)?;
+        Ok(Response::new(ResumeRulesResponse { was_paused }))
     }
 
     async fn start_backfill(&self, request: Request<BackfillRequest>) -> Answer<BackfillStatus> {
@@ -275,7 +289,7 @@ impl Admin for AdminService {
             .apply_objectives(&tenant, author, request.into_inner().yaml)
             .await
             .map_err(status)?;
-        Ok(Response::new(RulesChanged {}))
+        Ok(Response::new(RulesChanged::default()))
     }
 
     async fn get_objectives(&self, request: Request<RulesOfTenant>) -> Answer<ObjectivesFile> {

@@ -20,13 +20,14 @@ const TABLE_HEADER: &str = "
 
 /// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or
 /// once it evaluates rules, rejects data or fills its disk.
-const CLUSTER_METRICS: [&str; 32] = [
+const CLUSTER_METRICS: [&str; 33] = [
     "tributary_incidents_ongoing",
     "tributary_incident_search_lag_seconds",
     "tributary_incident_search_bytes",
     "tributary_tenant_active_series_bytes",
     "tributary_store_disk_remaining_seconds",
     "tributary_rules_unreadable",
+    "tributary_rules_paused",
     "tributary_tenant_active_series",
     "tributary_tenant_rejected_total",
     "tributary_rules_failing",

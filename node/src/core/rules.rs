@@ -50,6 +50,7 @@ pub(super) fn evaluation_options(process: &Process) -> Options {
         incidents_bytes: process.budgets().incidents_bytes,
         prometheus_semantics: config.query.prometheus_semantics,
         slow_queries: SlowQueries::new(slow_from, process.access()),
+        crash: process.folder().crash.clone(),
         wrap_query: |query, bytes| {
             Box::pin(CountedQuery::start(QueryBudget::Own { bytes }).with(query))
         },

@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use tracing::warn;
 use tributary_config::Config;
 use tributary_disk::DataDir;
 use tributary_disk::real::RealDisk;
 use tributary_identity::{NodeIdentity, Role};
-use tributary_runtime::SystemClock;
+use tributary_memory::note_crashes;
+use tributary_runtime::{Crash, SystemClock};
 
 use super::disk_space::DiskMeter;
 use super::joining::Joining;
@@ -21,10 +23,14 @@ const EDGE_RESERVE_BYTES: u64 = 16 << 20;
 /// The disk space that the built-in edge of a core sets aside, in bytes. That edge stops before it
 /// fills the disk.
 const BUILT_IN_EDGE_RESERVE_BYTES: u64 = 4 << 20;
+/// The file in which a node notes whose rules have crashed it.
+const CRASH_FILE: &str = "crash";
 
 /// A data folder that is locked for this process.
 pub(crate) struct DataFolder {
     pub(crate) disk: Arc<RealDisk>,
+    /// The crash that the previous process has noted.
+    pub(crate) crash: Option<Crash>,
     pub(super) reserve_bytes: u64,
     pub(super) meter: DiskMeter,
     path: PathBuf,
@@ -39,6 +45,7 @@ impl DataFolder {
         let meter = DiskMeter::for_core(path.clone());
         Ok(DataFolder {
             disk,
+            crash: previous_crash(options),
             reserve_bytes: BUILT_IN_EDGE_RESERVE_BYTES,
             meter,
             path,
@@ -51,7 +58,8 @@ impl DataFolder {
         let path = options.data.clone();
         let lock = DataDir::take_files(&*disk).await.with_context(|| cannot_open(&path))?;
         let meter = DiskMeter::for_edge(path.clone());
-        Ok(DataFolder { disk, reserve_bytes: EDGE_RESERVE_BYTES, meter, path, _lock: lock })
+        let crash = if options.config.local_copy.is_on() { previous_crash(options) } else { None };
+        Ok(DataFolder { disk, crash, reserve_bytes: EDGE_RESERVE_BYTES, meter, path, _lock: lock })
     }
 
     /// Reads the node's identity, or gets one at the first start. Only the owner can read the
@@ -87,4 +95,12 @@ fn open_disk(options: &Options) -> Result<Arc<RealDisk>> {
 
 fn cannot_open(path: &Path) -> String {
     format!("cannot open the data folder {}", path.display())
+}
+
+fn previous_crash(options: &Options) -> Option<Crash> {
+    let path = options.data.join(CRASH_FILE);
+    note_crashes(&path, options.budgets.total_bytes).unwrap_or_else(|error| {
+        warn!(%error, "{} cannot be written, so rules that crash this node will not be paused", path.display());
+        None
+    })
 }

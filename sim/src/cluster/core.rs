@@ -262,7 +262,7 @@ impl CoreSetup {
             options.rules.builtin_alerts = Some((Tenant::system(), invariants::RULES));
             options.rules.remote_write = vec![self.surroundings.observed.remote_store.target()];
         }
-        options.rules.alertmanagers = vec![self.surroundings.observed.delivered.target()];
+        options.rules.alertmanagers = vec![self.surroundings.observed.delivered.target(name)];
         options
     }
 }

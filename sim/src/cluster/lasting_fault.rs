@@ -6,6 +6,9 @@ use std::time::Duration;
 use madsim::runtime::Handle;
 use tokio::time::sleep;
 use tributary_disk::memory::MemoryDisk;
+use tributary_metadata::RaftGroupId;
+use tributary_model::Tenant;
+use tributary_raft::Cluster;
 use tributary_time::Millis;
 
 use super::core::CoreNode;
@@ -155,9 +158,13 @@ impl Cores {
         machine.come_up();
     }
 
-    /// The core that evaluates the rules, if one is known.
-    pub(crate) fn evaluator(&self) -> Option<&CoreNode> {
-        self.in_use()
-            .find(|core| core.machine.life().is_some_and(|life| life.cluster.leads_rule_states()))
+    /// The core that evaluates the rules of a tenant, if one is known.
+    pub(crate) fn evaluator_of(&self, tenant: &Tenant) -> Option<&CoreNode> {
+        let evaluates = |cluster: &Cluster| {
+            let evaluator = cluster.rule_states().evaluator_of(tenant);
+            cluster.is_current(RaftGroupId::RULE_STATES)
+                && evaluator.is_some_and(|evaluator| evaluator.core == cluster.id())
+        };
+        self.in_use().find(|core| core.machine.life().is_some_and(|life| evaluates(&life.cluster)))
     }
 }

@@ -31,7 +31,7 @@ impl CopyHost for Site {
     async fn open(&self) -> Result<(Environment, Options), String> {
         self.folder.lose_power();
         let mut options = Options::default();
-        options.rules.alertmanagers = vec![self.alertmanager.target()];
+        options.rules.alertmanagers = vec![self.alertmanager.target("site")];
         Ok((Environment::new(self.folder.reopen(), Arc::new(self.clock.clone())), options))
     }
 

@@ -31,7 +31,7 @@ pub(crate) use observed::{Exchange, Observed};
 pub(crate) use raft_is_safe::RaftHistory;
 pub(crate) use registries_agree::{Entry, registries_agree, registry_survives};
 pub(crate) use remote_write_has_no_gap::{RemoteStore, remote_write_has_no_gap};
-pub(crate) use rules_run_once::{RULES, SimAlertmanager, rules_run_once};
+pub(crate) use rules_run_once::{RULES, SimAlertmanager, rules_run_once, team};
 pub(crate) use shards::acked_batches_stay::{acked_batches_stay, acked_metrics_stay};
 pub(crate) use shards::aggregates_are_sums::aggregates_are_sums;
 pub(crate) use shards::answers_are_complete::{

@@ -39,10 +39,16 @@ const LOSES_RESPONSE_EVERY: usize = 3;
 
 /// A simulated Alertmanager, which keeps the alerts in the order of their arrival.
 #[derive(Clone, Default)]
-pub(crate) struct SimAlertmanager(Arc<Mutex<Vec<ReceivedAlert>>>);
+pub(crate) struct SimAlertmanager {
+    received: Arc<Mutex<Vec<ReceivedAlert>>>,
+    unreachable_from: Arc<Mutex<Option<String>>>,
+    /// The name of the node that has this client.
+    sender: String,
+}
 
 struct ReceivedAlert {
     name: String,
+    tenant: String,
     starts: Timestamp,
     ends: Timestamp,
     is_resolved: bool,
@@ -51,27 +57,33 @@ struct ReceivedAlert {
 impl SimAlertmanager {
     /// Whether an Alertmanager with the right time would show an alert as active now.
     pub(crate) fn is_firing(&self, name: &str) -> bool {
-        let received = self.0.lock();
+        let received = self.received.lock();
         let latest = received.iter().rfind(|alert| alert.name == name);
         latest.is_some_and(|alert| (alert.starts..alert.ends).contains(&now()))
     }
 
     pub(crate) fn has_received(&self, name: &str) -> bool {
-        self.0.lock().iter().any(|alert| alert.name == name)
+        self.received.lock().iter().any(|alert| alert.name == name)
     }
 
-    /// Whether an alert of `RULES` was received that began in the period before a time, or later.
-    pub(crate) fn has_tide_near(&self, time: Timestamp) -> bool {
-        let received = self.0.lock();
-        received.iter().any(|alert| alert.name == TIDE && alert.starts > time - PERIOD)
+    /// Whether an alert of a tenant's `RULES` was received that began in the period before a time, or
+    /// later.
+    pub(crate) fn has_tide_near(&self, tenant: &Tenant, time: Timestamp) -> bool {
+        let received = self.received.lock();
+        let mut own = received.iter().filter(|alert| alert.tenant == tenant.as_str());
+        own.any(|alert| alert.name == TIDE && alert.starts > time - PERIOD)
     }
 
-    pub(crate) fn target(&self) -> AlertmanagerTarget {
+    pub(crate) fn set_unreachable_from(&self, node: Option<&str>) {
+        *self.unreachable_from.lock() = node.map(Into::into);
+    }
+
+    pub(crate) fn target(&self, sender: &str) -> AlertmanagerTarget {
         AlertmanagerTarget {
             is_webhook: false,
             url: "http://alertmanager:9093".into(),
             tenants: Vec::new(),
-            client: Arc::new(self.clone()),
+            client: Arc::new(SimAlertmanager { sender: sender.into(), ..self.clone() }),
         }
     }
 }
@@ -88,18 +100,19 @@ impl AlertmanagerClient for SimAlertmanager {
         body: Bytes,
         may_send: BoxFuture<'static, bool>,
     ) -> Outcome {
-        if !may_send.await {
+        if !may_send.await || self.unreachable_from.lock().as_ref() == Some(&self.sender) {
             return Outcome::unavailable(Cause::Connection, "the body was not sent");
         }
-        let mut received = self.0.lock();
+        let mut received = self.received.lock();
         for alert in serde_json::from_slice::<Vec<Value>>(&body).expect("a list of alerts") {
             let time =
                 |field: &str| alert[field].as_str().and_then(rfc3339::parse).expect("a time");
             let starts = time("startsAt");
             let ends = time("endsAt");
             let name = alert["labels"]["alertname"].as_str().expect("a name").to_owned();
+            let tenant = alert["labels"]["tenant"].as_str().unwrap_or("default").to_owned();
             let is_resolved = ends <= now();
-            received.push(ReceivedAlert { name, starts, ends, is_resolved });
+            received.push(ReceivedAlert { name, tenant, starts, ends, is_resolved });
         }
         if received.len().is_multiple_of(LOSES_RESPONSE_EVERY) {
             Outcome::unavailable(Cause::Connection, "the response is lost")
@@ -107,6 +120,11 @@ impl AlertmanagerClient for SimAlertmanager {
             Outcome::accepted()
         }
     }
+}
+
+/// One of the tenants that have [`RULES`] as their own.
+pub(crate) fn team(number: usize) -> Tenant {
+    Tenant::new(&format!("team-{number}")).expect("it is valid")
 }
 
 /// The samples that the rule `clock` records after the beginning of a period.
@@ -118,10 +136,11 @@ pub(super) fn clock_samples(
     times.map(|time| (time, time.as_secs() as f64))
 }
 
-/// Checks the recorded samples and the delivered alerts of [`RULES`] in a period. The rules must
-/// have been evaluated for some time before it.
+/// Checks the recorded samples and the delivered alerts of a tenant's [`RULES`] in a period. The
+/// rules must have been evaluated for some time before it.
 pub(crate) async fn rules_run_once(
     core: CoreHandle,
+    tenant: Tenant,
     delivered: SimAlertmanager,
     period: RangeInclusive<Timestamp>,
 ) -> Result<(), Violation> {
@@ -137,7 +156,7 @@ pub(crate) async fn rules_run_once(
         let found = match core
             .series
             .query(Default::default())
-            .select(&Selection { tenant: Tenant::system(), matchers, start: from, end: to })
+            .select(&Selection { tenant: tenant.clone(), matchers, start: from, end: to })
             .await
         {
             Ok(found) => found.series,
@@ -150,14 +169,19 @@ pub(crate) async fn rules_run_once(
         if let Some(at) = (0..=expected.len()).find(|at| points.get(*at) != expected.get(*at)) {
             return violated(
                 NAME,
-                format!("{selector} has {:?} instead of {:?}", points.get(at), expected.get(at)),
+                format!(
+                    "{selector} of {tenant} has {:?} instead of {:?}",
+                    points.get(at),
+                    expected.get(at)
+                ),
             );
         }
     }
     let mut resolved = BTreeMap::new();
-    let delivered = delivered.0.lock();
+    let delivered = delivered.received.lock();
     // The cluster sends alerts of its own, such as the one about a site that is cut off.
-    let tides = delivered.iter().filter(|alert| alert.name == TIDE);
+    let tides =
+        delivered.iter().filter(|alert| alert.name == TIDE && alert.tenant == tenant.as_str());
     for ReceivedAlert { starts, ends, is_resolved, .. } in tides {
         let was_resolved = resolved.insert(*starts, *is_resolved).unwrap_or(false);
         // A slow rule group leaves out timestamps. The samples rule that out only up to `to`.

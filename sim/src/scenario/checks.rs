@@ -1,5 +1,6 @@
 //! Looks at the nodes after the faults, and hands what it sees to the invariants.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -9,7 +10,7 @@ use tributary_rules::Gap;
 use tributary_store::{StoreHandle, View};
 use tributary_time::{Millis, Timestamp};
 
-use super::world::World;
+use super::world::{TEAMS, World};
 use crate::clock::now;
 use crate::cluster::{CoreNode, EdgeNode, GRACE, RunningEdge};
 use crate::invariants::{self, AllowedLosses, Counted, Healed, RECOVERY, Violation};
@@ -117,37 +118,48 @@ impl World {
             period = settled + RULES_PERIOD..=settled + 2 * RULES_PERIOD;
         }
         invariants::remote_write_has_no_gap(&self.observed.remote_store, period.clone()).await?;
+        for tenant in (0..TEAMS).map(invariants::team).chain([Tenant::system()]) {
+            self.check_rules_of(tenant, period.clone()).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_rules_of(
+        &self,
+        tenant: Tenant,
+        period: RangeInclusive<Timestamp>,
+    ) -> Result<(), Violation> {
         let (from, mut to) = period.into_inner();
         if self.plan.latency >= SLOW_RULES_LATENCY {
-            self.await_slow_rules(to).await;
-            if let Some(skipped) = self.first_skipped(from) {
+            self.await_slow_rules(&tenant, to).await;
+            if let Some(skipped) = self.first_skipped(&tenant, from) {
                 self.trace.event(format_args!("a slow rule group has skipped {}", skipped.as_ms()));
                 to = to.min(from.max(skipped - Millis::ONE));
             }
         }
         let delivered = self.observed.delivered.clone();
         let checked =
-            self.cores.call(|core| invariants::rules_run_once(core, delivered, from..=to));
+            self.cores.call(|core| invariants::rules_run_once(core, tenant, delivered, from..=to));
         checked.await.expect("the cores run")
     }
 
     /// Waits until every rule group has evaluated or skipped a time, and has caught up. It sends no
     /// alert before that.
-    async fn await_slow_rules(&self, to: Timestamp) {
+    async fn await_slow_rules(&self, tenant: &Tenant, to: Timestamp) {
         let deadline = Instant::now() + SLOW_RULES_RECOVERY;
         let is_behind = |core: &CoreNode| {
-            let groups = core.handle().rules.groups(&Tenant::system());
+            let groups = core.handle().rules.groups(tenant);
             groups.iter().any(|group| group.state.evaluated_at < Some(to))
         };
-        let is_silent = || !self.observed.delivered.has_tide_near(to);
+        let is_silent = || !self.observed.delivered.has_tide_near(tenant, to);
         while (self.cores.in_use().any(is_behind) || is_silent()) && Instant::now() < deadline {
             sleep(Duration::from_secs(1)).await;
         }
     }
 
     /// The beginning of the first gap after a time that a rule group reports because it was slow.
-    fn first_skipped(&self, after: Timestamp) -> Option<Timestamp> {
-        let groups = self.cores.in_use().next()?.handle().rules.groups(&Tenant::system());
+    fn first_skipped(&self, tenant: &Tenant, after: Timestamp) -> Option<Timestamp> {
+        let groups = self.cores.in_use().next()?.handle().rules.groups(tenant);
         let gaps = groups.iter().flat_map(|group| &group.state.gaps);
         let skipped = gaps.filter(|gap| gap.reason == Gap::TOO_SLOW && gap.to > after);
         skipped.map(|gap| gap.from).min()

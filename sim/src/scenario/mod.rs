@@ -23,6 +23,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use madsim::task::spawn_local;
 use tokio::time::{sleep, sleep_until};
+use tributary_model::Tenant;
 
 use self::world::World;
 use crate::cluster::LastingFault;
@@ -79,7 +80,7 @@ async fn leave_faults_in_place(world: &World) -> Result<(), Violation> {
     if !world.plan.has(Fault::LastingFaults) || cores.in_use().count() < 3 {
         return Ok(());
     }
-    let sick = match cores.evaluator() {
+    let sick = match cores.evaluator_of(&Tenant::default()) {
         Some(evaluator) if one_in(2) => evaluator,
         _ => one_of(cores.in_use()),
     };

@@ -16,7 +16,7 @@ use tributary_time::Timestamp;
 use crate::clients::Clients;
 use crate::clock::now;
 use crate::cluster::{Cores, EdgeNode, Exit};
-use crate::invariants::{Entry, Excuses, MARKER_RULES, Observed, Violation, violated};
+use crate::invariants::{self, Entry, Excuses, MARKER_RULES, Observed, Violation, violated};
 use crate::oracle::CROWDED;
 use crate::plan::{Fault, Plan};
 use crate::random::{one_in, one_of};
@@ -24,6 +24,8 @@ use crate::trace::Trace;
 
 /// How long the rules run before the first fault, so that the first period of their alert is over.
 const RULES_WARM_UP: Duration = Duration::from_secs(24);
+/// The number of tenants that have rules of their own if the plan has rules.
+pub(super) const TEAMS: usize = 5;
 
 /// A change of the cluster metadata is in a healthy bucket after this time.
 const METADATA_UPLOAD_TIME: Duration = Duration::from_secs(15);
@@ -61,6 +63,7 @@ impl World {
         // Otherwise the faults hit a cluster that is still forming.
         if plan.has(Fault::Rules) {
             record_markers(&cores).await;
+            add_teams(&cores).await;
             sleep(RULES_WARM_UP).await;
         } else if one_in(2) {
             cores.settle().await;
@@ -149,6 +152,21 @@ async fn limit_groups(cores: &Cores) {
             core.control.tenants.apply(tenant, spec, false).await
         })
         .await;
+}
+
+/// Adds tenants with rules of their own, so that several cores evaluate.
+async fn add_teams(cores: &Cores) {
+    for number in 0..TEAMS {
+        cores
+            .retry(|core: CoreHandle| async move {
+                let tenant = invariants::team(number);
+                let no_slos = "{ availability: off, latency: off }".into();
+                core.rules.apply_objectives(&tenant, Author::Operator, no_slos).await?;
+                let file = FileChange { name: "rules.yml".into(), text: invariants::RULES.into() };
+                core.rules.apply(&tenant, Author::Operator, vec![file]).await
+            })
+            .await;
+    }
 }
 
 async fn record_markers(cores: &Cores) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use tributary_admin_proto::{HealthLevel, StatusResponse};
-use tributary_model::{Labels, METRIC_NAME};
+use tributary_model::{Labels, METRIC_NAME, Tenant};
 use tributary_proto::ShardId;
 use tributary_runtime::Clock;
 use tributary_store::ShardCommand;
@@ -19,7 +19,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 pub(super) async fn alerts_go_on_when_the_evaluators_clock_is_behind(cores: &Cores) {
     let edges = [EdgeNode::start(1, "north", cores).await];
-    let sick = cores.evaluator().expect("the cluster is healthy");
+    until(|| cores.evaluator_of(&Tenant::default()).is_some()).await;
+    let sick = cores.evaluator_of(&Tenant::default()).expect("the cluster is healthy");
     let warning = format!("the clock of {} is", sick.machine.name);
     let is_named = cores.await_status(|status| warns(status, &warning));
     let fault = LastingFault::WrongClock { offset_ms: -300_000 };

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use tributary_core::testing::{SHARDS, join_edge};
+use tributary_core::testing::{SHARDS, join_edge, watermark};
 use tributary_model::Tenant;
 use tributary_proto::link::RequestKind;
 use tributary_proto::{OtherNodes, ShardId};
 use tributary_query::{Engine, Value};
 use tributary_raft::ShardReads;
-use tributary_time::Timestamp;
+use tributary_time::{Millis, Timestamp};
 
 use super::steps::{raft_group_of, until};
 use crate::cluster::{CoreNode, Cores, Outage};
@@ -139,6 +139,13 @@ pub(super) async fn a_core_that_lags_in_one_shard_answers_for_the_others(cores: 
     cores.send(4..=4).await;
     let elsewhere = |core: &CoreNode| ShardReads::new(core.handle().cluster).elsewhere();
     until(|| elsewhere(third) == [ShardId(0)] && elsewhere(second) == [ShardId(1)]).await;
+    // A follower applies a batch a moment after its leader has acknowledged it.
+    let has_batch = |core: &CoreNode, lagging: ShardId| {
+        let views = core.handle().cluster.store().views();
+        let mut current = views.iter().filter(|view| view.shard() != lagging);
+        current.all(|view| watermark(view) == Some(Millis::from_secs(4)))
+    };
+    until(|| has_batch(third, ShardId(0)) && has_batch(second, ShardId(1))).await;
     let query = second.machine.call(|core| async move {
         Engine::default()
             .instant(

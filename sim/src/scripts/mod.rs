@@ -10,6 +10,7 @@ mod changes;
 mod clocks;
 mod copies;
 mod edges;
+mod evaluators;
 mod faults;
 mod gray;
 mod months;
@@ -80,6 +81,9 @@ pub static SCRIPTS: &[Script] = scripts! {
     edges::requests_that_two_edges_count_are_noticed { shards: 1, dedup_window: Duration::from_secs(600) }
     edges::one_server_of_an_ha_pair_counts_at_a_time_and_none_is_missed { shards: 1, duration: LONGEST }
     edges::remote_write_does_not_wait_for_the_edge_of_a_lost_disk { shards: 1, faults: [(Fault::Rules, 1)].into() }
+    evaluators::each_tenants_rules_run_once_while_cores_fail_and_return { cores: 4, shards: 2, duration: LONGEST.saturating_mul(2) }
+    evaluators::distance_does_not_add_up_for_independent_rules { cores: 6, shards: 8, latency: evaluators::DISTANCE, duration: LONGEST }
+    evaluators::the_watchdog_stops_while_another_core_reaches_no_alertmanager { shards: 1, builtin_alerts: Some(gray::WATCHDOG), duration: LONGEST.saturating_mul(4) }
     clocks::alerts_go_on_when_the_evaluators_clock_is_behind { duration: LONGEST }
     clocks::one_clock_that_is_ahead_moves_no_time_even_without_a_third_core {}
     clocks::rules_and_watermarks_return_after_all_clocks_were_ahead { cores: 1, shards: 2, duration: LONGEST }

@@ -58,7 +58,7 @@ pub(super) async fn random_partitions_disturb_no_other_site_and_the_past_heals(c
             .await;
         cores.surroundings.network.blocked.lock().clear();
         pause(0..40_000).await;
-        if let Some(evaluator) = cores.evaluator()
+        if let Some(evaluator) = cores.evaluator_of(&Tenant::default())
             && one_in(2)
         {
             evaluator.machine.lose_power();

@@ -49,6 +49,7 @@ pub(crate) async fn put_group(
     let bad_data = |problem: String| ApiError::new(ApiErrorKind::BadData, problem);
     let body = read_whole_body(body, Limit::RULE_GROUP_BYTES, api.options().form_timeout).await?;
     let text = str::from_utf8(&body).map_err(|_| bad_data("the rule group is not UTF-8".into()))?;
+    let _slot = api.storage().rules.admit(api.tenant()).await;
     let group = tributary_runtime::off_runtime(|| RulerGroup::parse(text));
     let group = group.map_err(|error| bad_data(error.to_string()))?;
     accepted(api.storage().rules.put_group(api.tenant(), author(&api)?, &namespace, group).await)

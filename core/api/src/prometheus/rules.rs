@@ -1,11 +1,15 @@
 //! `rules`, `alerts` and `alertmanagers`, in the format of Prometheus. Its clients ignore the
-//! fields `lateEdges` and `isSilent`.
+//! fields `lateEdges`, `isSilent`, `warnings`, `results` (the number of series that a rule's query
+//! has returned last) and `lag` (the seconds by which a rule group's next evaluation is overdue).
 
 use axum::response::Response;
+use tributary_memory::check_query;
 use tributary_model::{Labels, rfc3339};
 use tributary_query::json::Seconds;
+use tributary_query::source::SourceError;
 use tributary_rules::{Alert, GroupStatus, Rule, RuleState};
 use tributary_selection::Matcher;
+use tributary_time::{Millis, Timestamp};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::discover::selectors;
@@ -23,31 +27,40 @@ const NEVER: &str = "0001-01-01T00:00:00Z";
 
 pub(crate) async fn rules(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let filter = Filter::from_parameters(&parameters)?;
-    let mut groups = api.storage().rules.groups(api.tenant());
+    let mut groups = groups(&api)?;
     if let Some(next) = parameters.get("group_next_token") {
         let problem =
             "no rule group has this token, so the rules have changed: request the first page again";
         let at = groups.iter().position(|group| token(group) == next);
         groups.drain(..at.ok_or_else(|| ApiError::bad_parameter("group_next_token", problem))?);
     }
-    let mut passing = groups.iter().filter_map(|group| Some((group, filter.group(group)?)));
+    let now = api.now();
+    let mut passing = groups.iter().filter_map(|group| Some((group, filter.group(group, now)?)));
     let data = RuleGroupList {
         groups: passing.by_ref().take(filter.group_limit).map(|(_, summary)| summary).collect(),
         group_next_token: passing.next().map(|(next, _)| token(next)),
     };
-    success(data, &api.unreadable_rule_files(), &[])
+    success(data, &api.rules_that_do_not_run(), &[])
 }
 
 pub(crate) async fn alerts(api: TenantApi) -> Result<Response, ApiError> {
-    let groups = api.storage().rules.groups(api.tenant());
+    let groups = groups(&api)?;
     let rules = groups.iter().flat_map(|status| {
         status.scheduled.group.rules.iter().filter_map(|rule| status.state.for_rule(rule))
     });
     success(
         AlertList { alerts: rules.flat_map(|rule| &rule.alerts).filter_map(alert).collect() },
-        &api.unreadable_rule_files(),
+        &api.rules_that_do_not_run(),
         &[],
     )
+}
+
+/// Reads the tenant's rule groups with their states, if the request may have the memory for that.
+fn groups(api: &TenantApi) -> Result<Vec<GroupStatus>, ApiError> {
+    let rules = &api.storage().rules;
+    let allowed = check_query(rules.states_bytes(api.tenant()));
+    allowed.map_err(|denied| SourceError::TooMuch(denied.to_string()))?;
+    Ok(rules.groups(api.tenant()))
 }
 
 pub(crate) async fn alertmanagers(api: TenantApi) -> Result<Response, ApiError> {
@@ -97,10 +110,8 @@ impl<'a> Filter<'a> {
 
     /// Summarises a rule group with those of its rules that pass the filter. Returns `None` if none
     /// does.
-    fn group(
-        &self,
-        GroupStatus { scheduled, state }: &'a GroupStatus,
-    ) -> Option<RuleGroupSummary<'a>> {
+    fn group(&self, status: &'a GroupStatus, now: Timestamp) -> Option<RuleGroupSummary<'a>> {
+        let GroupStatus { scheduled, state } = status;
         let group = &scheduled.group;
         let evaluated = state
             .evaluated_at
@@ -122,6 +133,7 @@ impl<'a> Filter<'a> {
             limit: group.limit,
             evaluation_time: state.seconds.into(),
             last_evaluation: evaluated,
+            lag: status.lag(now).map(Millis::as_secs_f64),
         })
     }
 
@@ -176,6 +188,8 @@ impl<'a> Filter<'a> {
             last_evaluation: if state.is_some() { evaluated } else { NEVER }.to_owned(),
             last_error,
             late_edges: state.map(|state| &state.late_edges).filter(|edges| !edges.is_empty()),
+            warnings: state.map(|state| &state.warnings).filter(|warnings| !warnings.is_empty()),
+            results: state.map_or(0, |state| state.results),
             kind: kind.unwrap_or(RuleKind::Recording),
         }
     }

@@ -19,6 +19,7 @@ pub(crate) struct RuleGroupList<'a> {
 
 #[derive(Serialize, TS)]
 #[serde(rename_all = "camelCase")]
+#[ts(optional_fields)]
 pub(crate) struct RuleGroupSummary<'a> {
     pub(super) name: &'a str,
     pub(super) file: &'a str,
@@ -28,6 +29,8 @@ pub(crate) struct RuleGroupSummary<'a> {
     pub(super) limit: usize,
     pub(super) evaluation_time: f64,
     pub(super) last_evaluation: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) lag: Option<f64>,
 }
 
 #[derive(Serialize, TS)]
@@ -44,6 +47,9 @@ pub(crate) struct RuleSummary<'a> {
     pub(super) last_error: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) late_edges: Option<&'a Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) warnings: Option<&'a Vec<String>>,
+    pub(super) results: u64,
     #[serde(flatten)]
     pub(super) kind: RuleKind<'a>,
 }

@@ -43,6 +43,12 @@ impl TenantApi {
         self.storage().rules.unreadable(self.tenant()).into_iter().map(Warning::advice).collect()
     }
 
+    /// A warning for each pause of the tenant's rules, and for each file that cannot be read.
+    pub(crate) fn rules_that_do_not_run(&self) -> Vec<Warning> {
+        let pauses = self.storage().rules.pauses(self.tenant());
+        pauses.into_iter().map(Warning::advice).chain(self.unreadable_rule_files()).collect()
+    }
+
     pub(crate) fn is_operator(&self) -> bool {
         self.caller.is_operator
     }

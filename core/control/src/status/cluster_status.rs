@@ -15,6 +15,7 @@ use tributary_admin_proto::{
     ReplicaStatus, ShardStatus, StatusResponse,
 };
 use tributary_metadata::{DataLoss, Departure, RaftGroupId, id_text, newest_level};
+use tributary_model::Tenant;
 use tributary_proto::ShardId;
 use tributary_proto::link::Status;
 use tributary_raft::{Cluster, ReplicationError};
@@ -173,10 +174,10 @@ impl ClusterStatus {
             to: id_text(to),
             relay: relay.map(id_text).unwrap_or_default(),
         });
-        let RulesHealth { lag: rules_lag, notification_problems, lagging_tenants } =
+        let RulesHealth { lag: rules_lag, notification_problems, warnings: about_rules } =
             self.rules.health();
         let mut warnings: Vec<_> = about_past_revert(&self.cluster).into_iter().collect();
-        warnings.extend(lagging_tenants);
+        warnings.extend(about_rules);
         warnings.extend(about_configuration(&name, &self.configured_settings, membership.settings));
         StatusResponse {
             shards,
@@ -227,7 +228,7 @@ impl ClusterStatus {
         });
         edges.dedup_by(|a, b| a.id == b.id);
         let metadata = self.cluster.metadata();
-        let evaluator = self.cluster.rule_states().evaluator;
+        let evaluator = self.cluster.rule_states().evaluator_of(&Tenant::default());
         let cores = membership.cores.iter().map(|(id, member)| {
             let node = id_text(*id);
             let placements = metadata.placements.iter().filter(|(id, _)| id.is_shard());
@@ -267,7 +268,7 @@ impl ClusterStatus {
             level: membership.level,
             generation: membership.generation.into(),
             registry_version: metadata.tenant_registry.version,
-            evaluator: if evaluator.epoch > 0 { id_text(evaluator.core) } else { String::new() },
+            evaluator: evaluator.map(|evaluator| id_text(evaluator.core)).unwrap_or_default(),
             settings: membership.settings.by_name(),
             warnings: Vec::new(),
             losses: metadata.losses.all().iter().map(loss_status).collect(),

@@ -137,10 +137,10 @@ impl TemplateLearner {
         has_news: bool,
         is_review: bool,
     ) -> Result<(), ControlError> {
+        let Some(in_rules) = self.rules.span_names(tenant, service) else { return Ok(()) };
         let latest = || self.cluster.access().tenant_registry().templates_of(tenant, service);
         let known = latest();
         let proposal = if has_news { self.propose(tenant, service, &known).await? } else { None };
-        let in_rules = self.rules.span_names(tenant, service);
         let is_due = is_review || in_rules.iter().any(|name| !known.by_text.contains_key(name));
         if proposal.is_none() && (known.by_text.is_empty() || !is_due) {
             return Ok(());

@@ -115,6 +115,25 @@ impl Lineage {
         Ok(plan_lineage(&compile(&parse(query)?, Steps::instant(Timestamp::EPOCH))?, recorded))
     }
 
+    /// The lineage of results that may come from any series, and may appear if any is missing.
+    pub fn unknown() -> Self {
+        let source =
+            Source { matchers: Vec::new(), can_mislead: true, shared: Grouping::By(Vec::new()) };
+        Lineage { sources: vec![source], bias: Bias::default() }
+    }
+
+    /// About the memory that the lineage takes.
+    pub fn bytes(&self) -> usize {
+        let mut bytes = size_of_val(&*self.sources);
+        for Source { matchers, shared, .. } in &self.sources {
+            let (Grouping::By(names) | Grouping::Without(names)) = shared;
+            bytes += size_of_val(&**matchers) + size_of_val(&**names);
+            bytes += names.iter().map(String::len).sum::<usize>();
+            bytes += matchers.iter().map(|own| own.name().len() + own.value().len()).sum::<usize>();
+        }
+        bytes
+    }
+
     /// Returns the lineage of the same results after the given labels were set or removed.
     #[must_use]
     pub fn without_labels(self, labels: impl IntoIterator<Item = impl Into<String>>) -> Self {

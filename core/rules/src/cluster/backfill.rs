@@ -11,7 +11,7 @@ use super::scheduled_group::ScheduledGroup;
 use crate::definition::Rule;
 use crate::evaluation::Gap;
 
-/// The key of the document with the outages for which no backfill has been ordered yet.
+/// The key of the document in which release 0.2.0 keeps the outages of all tenants.
 pub(crate) const OUTAGES: &str = "outages";
 
 /// Edges, each with the time from which on rules were evaluated without its data.

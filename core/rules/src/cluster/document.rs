@@ -34,11 +34,15 @@ pub(crate) enum DocumentError {
     Decompression(#[from] io::Error),
     #[error(transparent)]
     Decoding(#[from] prost::DecodeError),
+    #[error("it is much larger than the limit alert_bytes allows")]
+    TooLarge,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     File,
+    /// The pause of a lane. Like a file, it is in the cluster metadata.
+    Pause,
     Group,
     Backfill,
     /// A tenant's latest backfill for late edges. The name in its key is empty.
@@ -48,9 +52,22 @@ pub(crate) enum Kind {
     Incident,
     /// How far a tenant's data has been examined for incidents. The name in its key is empty.
     Examination,
+    /// The outages of edges that a tenant's rules still have to heal. The name in its key is empty.
+    Outages,
 }
 
 impl Kind {
+    /// The kinds of the documents that an evaluator saves for its tenant.
+    pub(crate) const STATES: [Kind; 7] = [
+        Kind::Group,
+        Kind::Backfill,
+        Kind::Healing,
+        Kind::Target,
+        Kind::Incident,
+        Kind::Examination,
+        Kind::Outages,
+    ];
+
     pub(crate) fn key(self, tenant: &Tenant, name: &str) -> Key {
         format!("{}{tenant}/{name}", self.prefix()).into()
     }
@@ -73,21 +90,31 @@ impl Kind {
         documents: &'a Documents,
         tenant: &Tenant,
     ) -> impl Iterator<Item = &'a [u8]> {
+        self.named(documents, tenant).map(|(_, document)| &**document)
+    }
+
+    /// The documents of this kind that one tenant has, each with its name.
+    pub(crate) fn named<'a>(
+        self,
+        documents: &'a Documents,
+        tenant: &Tenant,
+    ) -> impl Iterator<Item = (&'a str, &'a Bytes)> + use<'a> {
         let prefix = self.key(tenant, "");
-        let own =
-            documents.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&*prefix));
-        own.map(|(_, document)| &**document)
+        let later = documents.range(prefix.clone()..);
+        later.map_while(move |(key, document)| Some((key.strip_prefix(&*prefix)?, document)))
     }
 
     fn prefix(self) -> &'static str {
         match self {
             Kind::File => "file/",
+            Kind::Pause => "pause/",
             Kind::Group => "group/",
             Kind::Backfill => "backfill/",
             Kind::Healing => "healing/",
             Kind::Target => "target/",
             Kind::Incident => "incident/",
             Kind::Examination => "examination/",
+            Kind::Outages => "outages/",
         }
     }
 }
@@ -106,11 +133,25 @@ pub(crate) fn pack(content: &impl Document) -> Bytes {
 }
 
 pub(crate) fn unpack<T: Document>(document: &[u8]) -> Result<T, DocumentError> {
+    unpack_up_to(document, usize::MAX)
+}
+
+/// The size of a document after decompression, as its header states it.
+pub(crate) fn unpacked_bytes(document: &[u8]) -> usize {
+    let bytes = zstd::zstd_safe::get_frame_content_size(document).ok().flatten();
+    bytes.map_or(document.len(), |bytes| bytes as usize)
+}
+
+/// Decodes a document, unless it has `most` bytes or more after decompression.
+pub(crate) fn unpack_up_to<T: Document>(document: &[u8], most: usize) -> Result<T, DocumentError> {
     let mut encoded = Vec::new();
     CONTEXTS.with_borrow_mut(|(_, context)| {
         // The last document may have been damaged.
         context.reset(ResetDirective::SessionOnly).expect("a session can always be reset");
-        Decoder::with_context(document, context).read_to_end(&mut encoded)
+        Decoder::with_context(document, context).take(most as u64).read_to_end(&mut encoded)
     })?;
+    if encoded.len() == most {
+        return Err(DocumentError::TooLarge);
+    }
     Ok(T::from_message(T::Message::decode(&*encoded)?))
 }

@@ -29,6 +29,30 @@ impl Document for proto::StoredFile {
     }
 }
 
+impl Document for proto::CoreReport {
+    type Message = Self;
+
+    fn to_message(&self) -> Self {
+        self.clone()
+    }
+
+    fn from_message(message: Self) -> Self {
+        message
+    }
+}
+
+impl Document for proto::Pause {
+    type Message = Self;
+
+    fn to_message(&self) -> Self {
+        self.clone()
+    }
+
+    fn from_message(message: Self) -> Self {
+        message
+    }
+}
+
 impl Document for Thresholds {
     type Message = proto::Thresholds;
 
@@ -191,6 +215,8 @@ fn write_rule(rule: &RuleState) -> proto::RuleState {
     proto::RuleState {
         alerts: rule.alerts.iter().map(write_alert).collect(),
         error: rule.error.clone(),
+        warnings: rule.warnings.clone(),
+        results: rule.results,
         late_edges: rule.late_edges.clone(),
         seconds: rule.seconds,
         first_evaluated_ms: rule.first_evaluated_at.map(Timestamp::as_ms),
@@ -201,6 +227,8 @@ fn read_rule(rule: proto::RuleState) -> RuleState {
     RuleState {
         alerts: rule.alerts.into_iter().map(read_alert).collect(),
         error: rule.error,
+        warnings: rule.warnings,
+        results: rule.results,
         late_edges: rule.late_edges,
         seconds: rule.seconds,
         first_evaluated_at: rule.first_evaluated_ms.map(Timestamp::from_ms),

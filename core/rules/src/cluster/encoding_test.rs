@@ -56,6 +56,8 @@ fn state_of_a_rule_group_keeps_its_bytes() {
             alert(AlertPhase::Resolved { fired_at: at(3), resolved_at: at(4) }, 1.5),
         ],
         error: Some("error".into()),
+        warnings: Vec::new(),
+        results: 0,
         late_edges: vec!["edge".into()],
         seconds: 0.25,
         first_evaluated_at: None,

@@ -14,6 +14,10 @@ use super::scheduled_group::ScheduledGroup;
 use crate::definition::{ALERT_NAME, ALERT_STATE, Rule};
 use crate::slo::THRESHOLD_METRIC;
 
+/// The most bytes of lineages that are copied for a tenant's own rules. Along a chain of rules, they
+/// grow with each link. Further rules count as reading all series of the tenant.
+const MAX_COPIED_BYTES: usize = 32 << 20;
+
 pub(crate) struct Lineages {
     tenant: Tenant,
     /// The lineage of each rule, by [`ScheduledGroup::id_of`].
@@ -52,9 +56,13 @@ impl Lineages {
             }
         }
         // The second round is for rules that read the results of later ones.
+        let mut own_bytes = MAX_COPIED_BYTES;
+        let mut built_in_bytes = usize::MAX;
         for scheduled in groups.iter().chain(groups) {
+            let left = if scheduled.is_built_in() { &mut built_in_bytes } else { &mut own_bytes };
             for rule in &scheduled.group.rules {
-                lineages.rules.insert(scheduled.id_of(rule), lineages.analyse(scheduled, rule));
+                let lineage = lineages.analyse(scheduled, rule, left);
+                lineages.rules.insert(scheduled.id_of(rule), lineage);
             }
         }
         lineages
@@ -63,15 +71,35 @@ impl Lineages {
     /// If `selector` reads series that the evaluator provides, such as the results of rules,
     /// returns the selectors from which those are computed. `None` for any other series.
     pub(crate) fn for_selector(&self, selector: &[Matcher]) -> Option<Lineage> {
+        let mut left_bytes = MAX_COPIED_BYTES;
+        self.combined(selector, self.writers_of(selector), &mut left_bytes)
+    }
+
+    /// Combines the lineages of the `writers` whose results a selector reads, and subtracts the
+    /// bytes that it copies from `left_bytes`.
+    fn combined<'a>(
+        &self,
+        selector: &[Matcher],
+        writers: impl Iterator<Item = (&'a ScheduledGroup, &'a Rule)>,
+        left_bytes: &mut usize,
+    ) -> Option<Lineage> {
         if metric_of(selector).is_some_and(|metric| [THRESHOLD_METRIC, INCIDENTS].contains(&metric))
         {
             return Some(Lineage::default());
         }
-        let lineages = self.writers_of(selector).map(|(writer, rule)| {
+        let mut all: Option<Lineage> = None;
+        for (writer, rule) in writers {
+            if *left_bytes == 0 {
+                return Some(Lineage::unknown());
+            }
             let known = self.rules.get(&writer.id_of(rule));
-            known.map(|known| known.lineage.clone().selected_by(selector)).unwrap_or_default()
-        });
-        lineages.reduce(Lineage::union)
+            let own = known.map(|known| known.lineage.clone().selected_by(selector));
+            let own = own.unwrap_or_default();
+            let union = if let Some(all) = all { all.union(own) } else { own };
+            *left_bytes = left_bytes.saturating_sub(union.bytes());
+            all = Some(union);
+        }
+        all
     }
 
     /// Returns the selectors behind the rule `id` that may match data of an edge, each with the
@@ -105,20 +133,31 @@ impl Lineages {
         rules.filter(|(_, rule)| rule.may_match(selector))
     }
 
-    fn analyse(&self, scheduled: &ScheduledGroup, rule: &Rule) -> RuleLineage {
+    fn analyse(
+        &self,
+        scheduled: &ScheduledGroup,
+        rule: &Rule,
+        left_bytes: &mut usize,
+    ) -> RuleLineage {
         let mut input_delay = None;
         let lineage = Lineage::from_query(&rule.query, &mut |selector| {
-            let delays = self.writers_of(selector).map(|(writer, input)| {
+            let writers = self.writers_of(selector);
+            let writers =
+                writers.filter(|(writer, _)| writer.is_built_in() || !scheduled.is_built_in());
+            let writers: Vec<_> = writers.collect();
+            let delays = writers.iter().map(|(writer, input)| {
                 let own =
                     if writer.key == scheduled.key { Millis::ZERO } else { writer.group.interval };
                 own + self.input_delay(writer.id_of(input)).unwrap_or(Millis::ZERO)
             });
             input_delay = input_delay.max(delays.max());
-            self.for_selector(selector)
+            self.combined(selector, writers.into_iter(), left_bytes)
         });
         // Such a rule fails whenever it is evaluated.
         let lineage = lineage.unwrap_or_default();
         let own_labels = rule.labels.keys().map(String::as_str).chain([ALERT_NAME, ALERT_STATE]);
+        let is_affordable = *left_bytes > 0 || input_delay.is_none();
+        let lineage = if is_affordable { lineage } else { Lineage::unknown() };
         RuleLineage { lineage: lineage.without_labels(own_labels), input_delay }
     }
 }

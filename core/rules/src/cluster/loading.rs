@@ -1,116 +1,85 @@
-//! Builds the catalogue from the cluster metadata. A change costs the work for the tenants that it
-//! concerns, and tenants with equal files, as the default objectives are, share the parsed rules.
+//! Parses the stored documents of a tenant's rules, within its limits. A change is checked by
+//! loading the rules as they would be after it, so applied and stored rules have the same limits.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use thiserror::Error;
-use tracing::error;
-use tributary_access::TenantRegistry;
-use tributary_metadata::{ClusterMetadata, Documents};
-use tributary_model::Tenant;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tributary_access::Limits;
+use tributary_model::{Limit, MetricNames, Tenant};
 use tributary_query::ParsedQuery;
-use tributary_runtime::off_runtime;
 
-use super::catalogue::{Catalogue, CatalogueFile, Sources, TenantRules};
-use super::document::{DocumentError, Kind, unpack};
+use super::document::unpack;
 use super::encoding::proto::StoredFile;
+use super::pauses::Pauses;
+use super::rule_file::{BUILT_IN, ParsedFile, RuleFile, UnreadableFile};
+use super::tenant_rules::TenantRules;
 use super::{BUILTIN_ALERTS_FILE, Rules, SLO_FILE, THRESHOLDS_FILE};
-use crate::definition::{InvalidFile, RuleGroup, parse_file};
-use crate::slo::{self, InvalidObjectives, Objectives};
+use crate::definition::parse_within;
+use crate::evaluation::Lane;
+use crate::slo::{self, Objectives};
 
-/// The latest catalogue, with the parts of the cluster metadata from which it was built.
+/// The defaults of two limits grow with the text of a tenant's rules, so that large ordinary files
+/// stay within them: each byte allows so much memory, and each so many bytes one dependency.
+const MEMORY_PER_BYTE: usize = 128;
+const BYTES_PER_DEPENDENCY: usize = 8;
+/// The estimated memory for generating and parsing the rules of one set of objectives.
+const OBJECTIVES_BYTES: usize = 64 << 10;
+
+/// The parts of the cluster metadata from which a tenant's rules are made.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Sources {
+    /// The stored files by name.
+    pub(super) files: BTreeMap<String, Bytes>,
+    /// The tenant's own names for span metrics, if it has any. They decide which rules read span
+    /// metrics.
+    pub(super) names: Option<MetricNames>,
+    pub(super) limits: Limits,
+    pub(super) pauses: Pauses,
+}
+
+/// The parsed files that are in use, by their texts and by whether they have SLOs.
 #[derive(Default)]
-pub(super) struct Loaded {
-    from: Option<(Arc<TenantRegistry>, Arc<Documents>)>,
-    catalogue: Arc<Catalogue>,
-}
+pub(super) struct ParsedFiles(Mutex<BTreeMap<(bool, String), Weak<ParsedFile>>>);
 
-/// Why the rules of a stored file cannot be loaded. Another release may have accepted the file.
-#[derive(Debug, Error)]
-enum UnreadableFile {
-    #[error(transparent)]
-    Document(#[from] DocumentError),
-    #[error(transparent)]
-    Objectives(#[from] InvalidObjectives),
-    #[error("{}", .0.mistakes.join("; "))]
-    Rules(InvalidFile),
-}
+impl Sources {
+    /// The texts of the stored files, or why they cannot be read.
+    pub(super) fn texts(&self) -> BTreeMap<String, Result<StoredFile, UnreadableFile>> {
+        let files = self.files.iter().filter(|(name, _)| *name != THRESHOLDS_FILE);
+        files.map(|(name, file)| (name.clone(), unpack(file).map_err(Into::into))).collect()
+    }
 
-/// The files that are parsed already, by their names and texts.
-type Parsed = BTreeMap<(String, Arc<str>), Vec<Arc<RuleGroup>>>;
+    /// The limit for the memory of a built-in file. An operator can raise it, but not lower it.
+    fn built_in_memory(&self) -> Limit {
+        let usual = Limit::RULE_MEMORY;
+        usual.set_to(self.limits.rule_memory.max(Some(usual.allowed as u64)))
+    }
+
+    /// Returns a limit with the tenant's own value. Without one, the default rises to what `grown`
+    /// returns for the size of the tenant's texts.
+    fn limit(&self, limit: Limit, own: Option<u64>, grown: impl Fn(usize) -> usize) -> Limit {
+        let texts = self.texts().into_iter().filter(|(name, _)| !name.starts_with(BUILT_IN));
+        let bytes = texts.filter_map(|(_, file)| Some(file.ok()?.text.len())).sum();
+        limit.set_to(own.or(Some(limit.allowed.max(grown(bytes)) as u64)))
+    }
+}
 
 impl Rules {
-    pub(crate) fn catalogue(&self) -> Arc<Catalogue> {
-        let mut loaded = self.catalogue.lock();
-        let state = self.cluster.metadata();
-        let is_current = loaded.from.as_ref().is_some_and(|(registry, files)| {
-            Arc::ptr_eq(registry, &state.tenant_registry) && Arc::ptr_eq(files, &state.rule_files)
-        });
-        if !is_current {
-            let catalogue = off_runtime(|| self.update(&loaded.catalogue, &state));
-            let from = Some((state.tenant_registry.clone(), state.rule_files.clone()));
-            *loaded = Loaded { from, catalogue };
-        }
-        loaded.catalogue.clone()
-    }
-
-    /// Builds the catalogue for the present metadata. Returns `earlier` itself if the rules of no
-    /// tenant have changed.
-    fn update(&self, earlier: &Arc<Catalogue>, state: &ClusterMetadata) -> Arc<Catalogue> {
-        let mut parsed = None;
-        let mut by_tenant = BTreeMap::new();
-        for (tenant, sources) in self.sources(state) {
-            let known = earlier.by_tenant.get(&tenant).filter(|known| known.sources == sources);
-            let rules = known.cloned().unwrap_or_else(|| {
-                let parsed = parsed.get_or_insert_with(|| parsed_files(earlier));
-                let texts = self.texts(&tenant, &sources).into_iter();
-                let files = texts.map(|(name, text)| load(&tenant, name, text, parsed)).collect();
-                Arc::new(TenantRules::new(sources, files, &self.views(&tenant)))
-            });
-            by_tenant.insert(tenant, rules);
-        }
-        if parsed.is_none() && by_tenant.len() == earlier.by_tenant.len() {
-            return earlier.clone();
-        }
-        Arc::new(Catalogue { by_tenant })
-    }
-
-    fn sources(&self, state: &ClusterMetadata) -> BTreeMap<Tenant, Sources> {
-        let mut by_tenant = BTreeMap::<Tenant, Sources>::new();
-        let with_alerts = self.options.builtin_alerts.iter().map(|(tenant, _)| tenant.clone());
-        by_tenant.extend(
-            with_alerts.chain([Tenant::default()]).map(|tenant| (tenant, Sources::default())),
-        );
-        for (tenant, spec) in &state.tenant_registry.tenants {
-            by_tenant.entry(tenant.clone()).or_default().names.clone_from(&spec.metrics.names);
-        }
-        for (tenant, name, file) in Kind::File.all(&state.rule_files) {
-            by_tenant.entry(tenant).or_default().files.insert(name.into(), file.clone());
-        }
-        by_tenant
-    }
-
     /// The texts of a tenant's rule files, the built-in ones included, or why they cannot be read.
-    fn texts(
+    pub(super) fn texts(
         &self,
         tenant: &Tenant,
         sources: &Sources,
     ) -> BTreeMap<String, Result<String, UnreadableFile>> {
         let mut texts = BTreeMap::new();
-        for (name, file) in sources.files.iter().filter(|(name, _)| *name != THRESHOLDS_FILE) {
-            let file = unpack::<StoredFile>(file).map_err(UnreadableFile::Document);
-            texts.insert(name.clone(), file.map(|file| file.text));
+        for (name, file) in sources.texts() {
+            texts.insert(name, file.map(|file| file.text));
         }
         if !tenant.is_system() {
             let stored = texts.remove(SLO_FILE).unwrap_or(Ok(String::new()));
-            let rules = stored.and_then(|text| {
-                let thresholds = sources.files.get(THRESHOLDS_FILE);
-                let thresholds = thresholds.and_then(|document| unpack(document).ok());
-                let objectives =
-                    Objectives::parse(&text)?.with_thresholds(thresholds.unwrap_or_default());
-                Ok(slo::rule_file(&objectives, &self.options.naming))
-            });
+            let suspect = Lane::built_in(tenant).suspect();
+            let rules = stored.and_then(|text| suspect.compute(|| self.slo_rules(&text, sources)));
             texts.insert(SLO_FILE.into(), rules);
         }
         if let Some((owner, text)) = &self.options.builtin_alerts
@@ -120,54 +89,90 @@ impl Rules {
         }
         texts
     }
-}
 
-fn parsed_files(catalogue: &Catalogue) -> Parsed {
-    let mut parsed = Parsed::new();
-    for file in catalogue.files().filter(|file| file.error.is_none()) {
-        parsed.entry((file.name.clone(), file.text.clone())).or_insert_with(|| file.groups.clone());
-    }
-    parsed
-}
-
-fn load(
-    tenant: &Tenant,
-    name: String,
-    text: Result<String, UnreadableFile>,
-    parsed: &mut Parsed,
-) -> Arc<CatalogueFile> {
-    let mut key = (name, Arc::from(text.as_deref().unwrap_or_default()));
-    let groups = text.and_then(|text| {
-        if let Some((known, groups)) = parsed.get_key_value(&key) {
-            key.1 = known.1.clone();
-            return Ok(groups.clone());
+    /// Parses a tenant's rule files. The built-in ones have a budget of their own.
+    pub(super) fn load_files(&self, tenant: &Tenant, sources: &Sources) -> Vec<RuleFile> {
+        let own = sources.limits.rule_memory;
+        let memory = sources.limit(Limit::RULE_MEMORY, own, |bytes| MEMORY_PER_BYTE * bytes);
+        let mut used_bytes = 0;
+        let mut files = Vec::new();
+        for (name, text) in self.texts(tenant, sources) {
+            let parsed = text.and_then(|text| {
+                if name.starts_with(BUILT_IN) {
+                    let memory = sources.built_in_memory();
+                    let parse = || self.parsed_files.get(&name, text, memory, &mut 0);
+                    Lane::built_in(tenant).suspect().compute(parse)
+                } else if sources.pauses.own.is_some() {
+                    Err(UnreadableFile::Paused)
+                } else {
+                    self.parsed_files.get(&name, text, memory, &mut used_bytes)
+                }
+            });
+            files.push(RuleFile { name, parsed });
         }
-        let groups = parse(&key.0, &text).map_err(UnreadableFile::Rules)?;
-        parsed.insert(key.clone(), groups.clone());
-        Ok(groups)
-    });
-    let (name, text) = key;
-    let error = groups.as_ref().err().map(|error| {
-        format!(
-            "the rule file {name} cannot be read, so its rules are not evaluated ({error}): apply it again, or run the release that accepted it"
-        )
-    });
-    if let Some(error) = &error {
-        error!(%tenant, "{error}");
+        files
     }
-    let groups = groups.unwrap_or_default();
-    Arc::new(CatalogueFile { tenant: tenant.clone(), name, text, groups, error })
+
+    /// Finds the dependencies between the rules of the `files` that were loaded from `sources`.
+    pub(super) fn connect(
+        &self,
+        tenant: &Tenant,
+        sources: &Sources,
+        files: Vec<RuleFile>,
+    ) -> TenantRules {
+        let own = sources.limits.rule_dependencies;
+        let limit =
+            sources.limit(Limit::RULE_DEPENDENCIES, own, |bytes| bytes / BYTES_PER_DEPENDENCY);
+        TenantRules::new(tenant, files, limit, &self.views(tenant))
+    }
+
+    /// Generates the text of the rule file for the objectives in `text`.
+    fn slo_rules(&self, text: &str, sources: &Sources) -> Result<String, UnreadableFile> {
+        if sources.pauses.slos.is_some() {
+            return Err(UnreadableFile::Paused);
+        }
+        let memory = sources.built_in_memory();
+        let objectives = Objectives::parse(text)?;
+        let different = objectives.count_different(memory.allowed / OBJECTIVES_BYTES + 1);
+        memory.check(different * OBJECTIVES_BYTES).map_err(UnreadableFile::TooManyObjectives)?;
+        let thresholds = sources.files.get(THRESHOLDS_FILE);
+        let thresholds = thresholds.and_then(|document| unpack(document).ok());
+        let objectives = objectives.with_thresholds(thresholds.unwrap_or_default());
+        Ok(slo::rule_file(&objectives, &self.options.naming))
+    }
 }
 
-fn parse(name: &str, text: &str) -> Result<Vec<Arc<RuleGroup>>, InvalidFile> {
-    let mut groups = parse_file(name, text)?;
-    if name == SLO_FILE {
-        for group in &mut groups {
-            group.is_silent = group.name == slo::SILENT_GROUP;
-            for rule in &mut group.rules {
-                rule.parsed = ParsedQuery::new(&rule.query).ok();
+impl ParsedFiles {
+    /// Parses a text unless that was done already, and adds its memory to `used_bytes`.
+    fn get(
+        &self,
+        name: &str,
+        text: String,
+        memory: Limit,
+        used_bytes: &mut usize,
+    ) -> Result<Arc<ParsedFile>, UnreadableFile> {
+        let key = (name == SLO_FILE, text);
+        let known = self.0.lock().get(&key).and_then(Weak::upgrade);
+        if let Some(known) = known.filter(|known| *used_bytes + known.bytes <= memory.allowed) {
+            *used_bytes += known.bytes;
+            return Ok(known);
+        }
+        let before = *used_bytes;
+        let groups = parse_within(name, &key.1, memory, used_bytes);
+        let mut groups = groups.map_err(UnreadableFile::Rules)?;
+        if name == SLO_FILE {
+            for group in &mut groups {
+                group.is_silent = group.name == slo::SILENT_GROUP;
+                for rule in &mut group.rules {
+                    rule.parsed = ParsedQuery::new(&rule.query).ok();
+                }
             }
         }
+        let groups = groups.into_iter().map(Arc::new).collect();
+        let parsed = Arc::new(ParsedFile { groups, bytes: *used_bytes - before });
+        let mut all = self.0.lock();
+        all.retain(|_, parsed| parsed.strong_count() > 0);
+        all.insert(key, Arc::downgrade(&parsed));
+        Ok(parsed)
     }
-    Ok(groups.into_iter().map(Arc::new).collect())
 }

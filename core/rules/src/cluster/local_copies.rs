@@ -9,11 +9,13 @@ use tributary_proto::EdgeId;
 use tributary_proto::link::CopyRules;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::catalogue::Catalogue;
 use super::document::{Kind, pack};
 use super::encoding::proto::StoredFile;
+use super::tenant_rules::TenantRules;
 use super::{Rules, RulesError, SLO_FILE, THRESHOLDS_FILE};
 use crate::definition::{Rule, RuleGroup};
+
+const NO_OBJECTIVES: &str = "{ availability: off, latency: off }";
 
 impl Rules {
     /// The rules that an edge's local copy evaluates for `tenants`: their objectives, and their
@@ -23,7 +25,7 @@ impl Rules {
         tenants: &BTreeSet<Tenant>,
         known_version: u64,
     ) -> Option<CopyRules> {
-        // The catalogue is read after this, so that the rules are not older than their version.
+        // The rules are read after this, so that they are not older than their version.
         let stored = self.cluster.metadata().rule_files.clone();
         let mut hasher = Xxh3::new();
         for (tenant, name, file) in
@@ -32,17 +34,27 @@ impl Rules {
             hasher.update(Kind::File.key(&tenant, name).as_bytes());
             hasher.update(file);
         }
+        // A copy gets no paused rules.
+        let catalogue = self.catalogue();
+        for tenant in tenants {
+            for (lane, _) in catalogue.pauses(tenant).of(tenant) {
+                hasher.update(Kind::Pause.key(tenant, lane.name()).as_bytes());
+            }
+        }
         let version = hasher.digest();
         if version == known_version {
             return None;
         }
-        let catalogue = self.catalogue();
         let mut files = BTreeMap::new();
         for tenant in tenants {
             for key in [SLO_FILE, THRESHOLDS_FILE].map(|name| Kind::File.key(tenant, name)) {
                 files.extend(stored.get(&key).map(|file| (key.to_string(), file.clone())));
             }
-            for (name, groups) in groups_for_edges(&catalogue, tenant) {
+            if catalogue.pauses(tenant).slos.is_some() {
+                let file = pack(&StoredFile { text: NO_OBJECTIVES.into(), is_configured: false });
+                files.insert(Kind::File.key(tenant, SLO_FILE).to_string(), file);
+            }
+            for (name, groups) in groups_for_edges(&self.rules_of(tenant)) {
                 let text = json!({ "groups": groups }).to_string();
                 let file = pack(&StoredFile { text, is_configured: false });
                 files.insert(Kind::File.key(tenant, name).to_string(), file);
@@ -57,12 +69,14 @@ impl Rules {
     }
 
     /// In an edge's local copy, replaces all rule files by those that it has got from its cluster.
+    /// Rules that have crashed the copy are tried again when any file changes.
     pub async fn replace_with(&self, rules: &CopyRules) -> Result<(), RulesError> {
         let stored = self.cluster.metadata().rule_files.clone();
         let mut files: DocumentChanges = stored.keys().map(|key| (key.clone(), None)).collect();
         files.extend(rules.files.iter().map(|(key, file)| (key[..].into(), Some(file.clone()))));
         files.retain(|key, file| stored.get(key) != file.as_ref());
-        if files.is_empty() {
+        let pauses = Kind::Pause.all(&stored).count();
+        if files.len() == pauses {
             return Ok(());
         }
         Ok(self
@@ -73,20 +87,16 @@ impl Rules {
 
     /// Whether the rules of some tenants have still to be evaluated again for an outage of an edge.
     pub fn is_unhealed(&self, edge: EdgeId, tenants: &BTreeSet<Tenant>) -> bool {
-        let is_healing = |tenant| self.healing(tenant).outages.contains_key(&edge);
-        self.outages().contains_key(&edge) || tenants.iter().any(is_healing)
+        tenants.iter().any(|tenant| self.unhealed_outages(tenant).contains_key(&edge))
     }
 }
 
 /// Returns the rule groups that edges evaluate in their local copies, as JSON by file name: those
 /// with `on_edges`, and the recording rules of the rule groups whose results they read.
-fn groups_for_edges<'a>(
-    catalogue: &'a Catalogue,
-    tenant: &Tenant,
-) -> BTreeMap<&'a str, Vec<Value>> {
+fn groups_for_edges(rules: &TenantRules) -> BTreeMap<&str, Vec<Value>> {
     let mut inputs = BTreeSet::new();
     let mut files = BTreeMap::<_, Vec<_>>::new();
-    for scheduled in catalogue.in_order_of_inputs(tenant).into_iter().rev() {
+    for scheduled in rules.in_order_of_inputs().into_iter().rev() {
         if scheduled.file != SLO_FILE
             && (scheduled.group.on_edges || inputs.contains(&scheduled.key))
         {

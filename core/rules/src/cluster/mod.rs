@@ -4,6 +4,9 @@
 pub(crate) mod alertmanager_target;
 pub(crate) mod backfill;
 pub(crate) mod catalogue;
+mod changes;
+pub(crate) mod core_report;
+mod dependencies;
 pub(crate) mod document;
 mod encoding;
 pub(crate) mod health;
@@ -11,10 +14,13 @@ pub(crate) mod incidents;
 pub(crate) mod lineages;
 mod loading;
 mod local_copies;
+pub(crate) mod pauses;
 pub(crate) mod remote_write_target;
+pub(crate) mod rule_file;
 pub(crate) mod scheduled_group;
 pub(crate) mod takeover;
 pub(crate) mod teams;
+pub(crate) mod tenant_rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,27 +29,29 @@ use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::watch;
 use tributary_metadata::{AuditEvent, DocumentChanges, Documents, MetadataCommand, RuleChange};
-use tributary_model::{LimitExceeded, Naming, Tenant};
+use tributary_model::{Limit, LimitExceeded, Naming, Tenant};
 use tributary_proto::link::Levels;
 use tributary_query::report::SlowQueries;
 use tributary_raft::{ChangeError, Cluster};
 use tributary_reader::Views;
-use tributary_runtime::{Clock, off_runtime};
+use tributary_runtime::{Budget, Clock, Crash, Permit, Share};
 use tributary_selection::Matcher;
-use tributary_time::Timestamp;
+use tributary_time::{Millis, Timestamp};
 
 use self::alertmanager_target::AlertmanagerTarget;
 use self::backfill::{Backfill, OUTAGES, Outages, RuleFilter};
-use self::catalogue::{BUILT_IN, CatalogueFile};
-use self::document::{DocumentError, Kind, pack, unpack};
+use self::catalogue::Catalogue;
+use self::changes::Change;
+use self::document::{DocumentError, Kind, pack, unpack, unpack_up_to, unpacked_bytes};
 use self::encoding::proto::StoredFile;
 use self::remote_write_target::RemoteWriteTarget;
+use self::rule_file::{BUILT_IN, RuleFile};
 use self::scheduled_group::ScheduledGroup;
 use self::takeover::Takeover;
 use self::teams::Author;
-use crate::definition::{InvalidFile, is_plain_file, parse_file};
-use crate::evaluation::{GroupState, RuleState, WrapQuery};
-use crate::slo::{self, Objectives, Thresholds};
+use crate::definition::InvalidFile;
+use crate::evaluation::{GroupState, Lane, RuleState, WrapQuery};
+use crate::slo::{Objectives, Thresholds};
 use crate::template::External;
 
 /// The name of the rule file that is generated from a tenant's objectives. The document of this
@@ -79,6 +87,8 @@ pub struct Options {
     /// Set only in the local copy of an edge: the period in which it is cut off from its cores, and
     /// so sends alerts in their place.
     pub takeover: Option<watch::Receiver<Takeover>>,
+    /// The crash with which the previous process has ended, if rules have caused it.
+    pub crash: Option<Crash>,
 }
 
 impl Default for Options {
@@ -96,6 +106,7 @@ impl Default for Options {
             alertmanagers: Vec::new(),
             remote_write: Vec::new(),
             takeover: None,
+            crash: None,
         }
     }
 }
@@ -135,6 +146,15 @@ pub struct GroupStatus {
     pub state: GroupState,
 }
 
+impl GroupStatus {
+    /// How long the rule group's next evaluation is overdue. `None` before its first one.
+    pub fn lag(&self, now: Timestamp) -> Option<Millis> {
+        let group = &self.scheduled.group;
+        let due_at = self.state.evaluated_at? + group.interval + group.query_offset;
+        Some((now - due_at).max(Millis::ZERO))
+    }
+}
+
 /// The rules, objectives, backfills and incidents of all tenants, as any core reads and changes
 /// them.
 pub struct Rules {
@@ -142,7 +162,12 @@ pub struct Rules {
     pub(crate) options: Options,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) report: Mutex<health::EvaluatorReport>,
-    catalogue: Mutex<loading::Loaded>,
+    catalogue: Mutex<Arc<Catalogue>>,
+    parsed_files: loading::ParsedFiles,
+    /// The slots of [`Rules::admit`].
+    requests: Budget<Tenant>,
+    /// [`Options::crash`] with the lane that has caused it, until the cluster knows of it.
+    unrecorded_crash: Mutex<Option<(Lane, Crash)>>,
     /// The lock of each tenant that serializes the changes of its rules on this core. See
     /// [`Rules::lock_changes`].
     change_locks: Mutex<BTreeMap<Tenant, Arc<tokio::sync::Mutex<()>>>>,
@@ -150,12 +175,17 @@ pub struct Rules {
 
 impl Rules {
     pub fn new(cluster: Cluster, options: Options, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let crash = options.crash.clone();
+        let crash = crash.and_then(|crash| Some((Lane::from_suspect(&crash.suspect)?, crash)));
         Arc::new(Rules {
+            unrecorded_crash: Mutex::new(crash),
+            requests: Budget::new(options.slots),
             cluster,
             options,
             clock,
             report: Mutex::default(),
             catalogue: Mutex::default(),
+            parsed_files: Default::default(),
             change_locks: Mutex::default(),
         })
     }
@@ -178,14 +208,15 @@ impl Rules {
         tenant: &Tenant,
         selector: &[Matcher],
     ) -> Option<Vec<Vec<Matcher>>> {
-        let lineage = self.catalogue().lineages(tenant).for_selector(selector)?;
+        let lineage = self.rules_of(tenant).lineages().for_selector(selector)?;
         Some(lineage.sources.into_iter().map(|source| source.matchers).collect())
     }
 
     /// The edge outages for which a tenant's rules have not been evaluated again. The recorded
     /// series still lack the data of these outages.
     pub fn unhealed_outages(&self, tenant: &Tenant) -> Outages {
-        let mut outages = self.outages();
+        let is_shared = self.cluster.membership().level >= Levels::SHARED_EVALUATION;
+        let mut outages = if is_shared { self.outages(tenant) } else { self.outages_of_all() };
         outages.extend(self.healing(tenant).outages);
         outages
     }
@@ -197,71 +228,27 @@ impl Rules {
         author: Author,
         files: Vec<FileChange>,
     ) -> Result<(), RulesError> {
-        let _guard = self.lock_changes(tenant).await?;
-        let texts: Vec<_> = files.iter().map(|file| (&*file.name, Some(&*file.text))).collect();
-        self.check_limits(tenant, author, &texts)?;
-        self.put_files(self.checked(tenant, files, false)?).await
+        self.change(tenant, author, &to_changes(files, false)?).await
     }
 
     /// Adds or replaces the rule files of a configuration, by tenant, and deletes those of an
     /// earlier configuration.
     pub async fn configure(&self, files: Vec<(Tenant, Vec<FileChange>)>) -> Result<(), RulesError> {
-        let mut changes = std::collections::BTreeMap::new();
-        for (tenant, files) in files {
-            changes.extend(self.checked(&tenant, files, true)?);
-        }
-        for (key, file) in &*self.cluster.metadata().rule_files {
+        let mut by_tenant = BTreeMap::<Tenant, BTreeMap<_, _>>::new();
+        for (tenant, name, file) in Kind::File.all(&self.cluster.metadata().rule_files) {
             if unpack(file).is_ok_and(|file: StoredFile| file.is_configured) {
-                changes.entry(key.clone()).or_insert(None);
+                by_tenant.entry(tenant).or_default().insert(name.into(), None);
             }
         }
-        if changes.is_empty() { Ok(()) } else { self.put_files(changes).await }
-    }
-
-    fn checked(
-        &self,
-        tenant: &Tenant,
-        files: Vec<FileChange>,
-        is_configured: bool,
-    ) -> Result<DocumentChanges, RulesError> {
-        for file in &files {
-            check_name(&file.name)?;
+        for (tenant, files) in files {
+            by_tenant.entry(tenant).or_default().extend(to_changes(files, true)?);
         }
-        let parsed = files.iter().map(|file| parse_file(&file.name, &file.text));
-        let mut is_for_edges = false;
-        let mut invalid = Vec::new();
-        for groups in off_runtime(|| parsed.collect::<Vec<_>>()) {
-            match groups {
-                Ok(groups) => is_for_edges |= groups.iter().any(|group| group.on_edges),
-                Err(error) => invalid.push(error),
-            }
+        let mut documents = DocumentChanges::new();
+        for (tenant, changes) in by_tenant {
+            let changes: Vec<_> = changes.into_iter().collect();
+            documents.extend(self.checked(&tenant, Author::Operator, &changes)?);
         }
-        if !invalid.is_empty() {
-            return Err(RulesError::InvalidFiles(invalid));
-        }
-        if is_for_edges {
-            self.check_level(Levels::LOCAL_COPIES, "the field on_edges")?;
-        }
-        if let Err(error) = self.check_level(
-            Levels::RULES_OF_TEAMS,
-            "Kubernetes resources or several documents in a rule file",
-        ) && !files.iter().all(|file| is_plain_file(&file.text))
-        {
-            return Err(error);
-        }
-        let changes = files.into_iter().map(|FileChange { name, text }| {
-            (Kind::File.key(tenant, &name), Some(pack(&StoredFile { text, is_configured })))
-        });
-        Ok(changes.collect())
-    }
-
-    fn check_level(&self, level: u32, what: &str) -> Result<(), RulesError> {
-        if self.cluster.membership().level < level {
-            return Err(RulesError::Invalid(format!(
-                "release 0.1.0 cannot read {what}: first run 'tributary ctl upgrade finish'"
-            )));
-        }
-        Ok(())
+        if documents.is_empty() { Ok(()) } else { self.put_files(documents).await }
     }
 
     pub async fn delete(
@@ -270,40 +257,46 @@ impl Rules {
         author: Author,
         names: &[String],
     ) -> Result<(), RulesError> {
+        let names: BTreeSet<_> = names.iter().collect();
+        let mut changes = Vec::new();
         for name in names {
             check_name(name)?;
+            changes.push((name.clone(), None));
         }
-        let _guard = self.lock_changes(tenant).await?;
-        self.check_limits(
-            tenant,
-            author,
-            &names.iter().map(|name| (&**name, None)).collect::<Vec<_>>(),
-        )?;
-        for name in names {
-            if !self.cluster.metadata().rule_files.contains_key(&Kind::File.key(tenant, name)) {
-                return Err(no_file(tenant, name));
-            }
-        }
-        self.put_files(names.iter().map(|name| (Kind::File.key(tenant, name), None)).collect())
-            .await
+        self.change(tenant, author, &changes).await
     }
 
-    /// Deletes all files and the objectives of a tenant.
+    async fn change(
+        &self,
+        tenant: &Tenant,
+        author: Author,
+        changes: &[Change],
+    ) -> Result<(), RulesError> {
+        let _guard = self.lock_changes(tenant).await?;
+        self.put_files(self.checked(tenant, author, changes)?).await
+    }
+
+    /// Deletes all files, the objectives and the pauses of a tenant.
     pub async fn delete_all(&self, tenant: &Tenant) -> Result<(), RulesError> {
         let files = self.cluster.metadata().rule_files.clone();
-        let own = Kind::File.all(&files).filter(|(owner, ..)| owner == tenant);
-        self.put_files(own.map(|(_, name, _)| (Kind::File.key(tenant, name), None)).collect()).await
+        let mut deleted = DocumentChanges::new();
+        for kind in [Kind::File, Kind::Pause] {
+            deleted
+                .extend(kind.named(&files, tenant).map(|(name, _)| (kind.key(tenant, name), None)));
+        }
+        self.put_files(deleted).await
     }
 
     pub fn file(&self, tenant: &Tenant, name: &str) -> Result<String, RulesError> {
         let catalogue = self.catalogue();
-        let file = catalogue.files_of(tenant).iter().find(|file| file.name == name);
-        match file.ok_or_else(|| no_file(tenant, name))?.as_ref() {
-            CatalogueFile { error: Some(error), text, .. } if text.is_empty() => {
-                Err(RulesError::Unreadable(error.clone()))
-            }
-            file => Ok(file.text.to_string()),
-        }
+        let texts =
+            catalogue.has_tenant(tenant).then(|| self.texts(tenant, &catalogue.sources(tenant)));
+        let text = texts.and_then(|mut texts| texts.remove(name));
+        text.ok_or_else(|| no_file(tenant, name))?.map_err(|error| {
+            let file = RuleFile { name: name.into(), parsed: Err(error) };
+            let paused = || RulesError::Invalid(self.pauses(tenant).join("; "));
+            file.problem().map_or_else(paused, RulesError::Unreadable)
+        })
     }
 
     pub async fn apply_objectives(
@@ -312,14 +305,8 @@ impl Rules {
         author: Author,
         text: String,
     ) -> Result<(), RulesError> {
-        let _guard = self.lock_changes(tenant).await?;
-        self.check_limits(tenant, author, &[(SLO_FILE, Some(&text))])?;
-        let objectives =
-            Objectives::parse(&text).map_err(|mistake| RulesError::Invalid(mistake.to_string()))?;
-        let rules = slo::rule_file(&objectives, &self.options.naming);
-        parse_file(SLO_FILE, &rules).map_err(|invalid| RulesError::InvalidFiles(vec![invalid]))?;
-        let file = pack(&StoredFile { text, is_configured: false });
-        self.put_files([(Kind::File.key(tenant, SLO_FILE), Some(file))].into()).await
+        let file = StoredFile { text, is_configured: false };
+        self.change(tenant, author, &[(SLO_FILE.into(), Some(file))]).await
     }
 
     /// The text of a tenant's objectives as it was applied. It is empty while the defaults are in
@@ -356,36 +343,36 @@ impl Rules {
             .await?)
     }
 
-    /// A sentence for each rule file and backfill that cannot be read, with its tenant.
-    pub(crate) fn all_unreadable(&self) -> Vec<(Tenant, String)> {
-        let catalogue = self.catalogue();
-        let book = self.cluster.rule_states();
-        let files = catalogue.files();
-        let files = files.filter_map(|file| Some((file.tenant.clone(), file.error.clone()?)));
-        let backfills = Kind::Backfill.all(&book.states).filter_map(|(tenant, name, backfill)| {
-            let error = unpack::<Backfill>(backfill).err()?;
-            Some((
-                tenant,
-                format!("the backfill {name} cannot be read, and does not run ({error})"),
-            ))
-        });
-        files.chain(backfills).collect()
-    }
-
     /// A sentence for each rule file and backfill of one tenant that cannot be read.
     pub fn unreadable(&self, tenant: &Tenant) -> Vec<String> {
-        self.all_unreadable()
-            .into_iter()
-            .filter(|(owner, _)| owner == tenant)
-            .map(|(_, sentence)| sentence)
-            .collect()
+        let rules = self.rules_of(tenant);
+        let book = self.cluster.rule_states();
+        let backfills =
+            Kind::Backfill.named(&book.states, tenant).filter_map(|(name, backfill)| {
+                let error = unpack::<Backfill>(backfill).err()?;
+                Some(format!("the backfill {name} cannot be read, and does not run ({error})"))
+            });
+        rules.files.iter().filter_map(RuleFile::problem).chain(backfills).collect()
+    }
+
+    /// Waits until a request of a tenant may parse or list rules. A tenant has one such request at a
+    /// time, since each can take a hundred times the memory of its text.
+    pub async fn admit(&self, tenant: &Tenant) -> Permit<Tenant> {
+        self.requests.acquire_for(tenant, Share::AtMost(1), 1).await
+    }
+
+    /// About the memory that [`Self::groups`] needs for a tenant's saved states.
+    pub fn states_bytes(&self, tenant: &Tenant) -> usize {
+        let book = self.cluster.rule_states();
+        let unpacked = Kind::Group.for_tenant(&book.states, tenant).map(unpacked_bytes);
+        unpacked.fold(0, usize::saturating_add).saturating_mul(2)
     }
 
     /// The rule groups of a tenant, in the order of their files.
     pub fn groups(&self, tenant: &Tenant) -> Vec<GroupStatus> {
-        let catalogue = self.catalogue();
+        let rules = self.rules_of(tenant);
         let backfills = self.backfills(tenant);
-        let statuses = catalogue.groups_of(tenant).iter().map(|scheduled| {
+        let statuses = rules.groups.iter().map(|scheduled| {
             let mut state = self.saved_state(scheduled).unwrap_or_else(|error| {
                 let failed = RuleState { error: Some(error.to_string()), ..RuleState::default() };
                 let rules = scheduled.group.rules.iter().map(|rule| (rule.id, failed.clone()));
@@ -399,9 +386,12 @@ impl Rules {
         statuses.collect()
     }
 
-    /// The span names of a service that a tenant's rules and SLOs match exactly.
-    pub fn span_names(&self, tenant: &Tenant, service: &str) -> BTreeSet<String> {
-        self.catalogue().span_names(tenant, service, &self.views(tenant))
+    /// The span names of a service that a tenant's rules and SLOs match exactly. They are unknown
+    /// while the rules are paused.
+    pub fn span_names(&self, tenant: &Tenant, service: &str) -> Option<BTreeSet<String>> {
+        let rules = self.rules_of(tenant);
+        let is_paused = rules.files.iter().any(RuleFile::is_paused);
+        (!is_paused).then(|| rules.span_names(service, &self.views(tenant)))
     }
 
     /// The backfills that wait, run or have finished lately, the oldest first.
@@ -414,9 +404,20 @@ impl Rules {
         own
     }
 
-    /// The outages of edges for which no backfill has been ordered yet to evaluate the rules again.
-    pub(crate) fn outages(&self) -> Outages {
-        let saved = self.cluster.rule_states().states.get(OUTAGES).cloned();
+    /// The outages of edges for which no backfill has been ordered yet to evaluate a tenant's rules
+    /// again.
+    pub(crate) fn outages(&self, tenant: &Tenant) -> Outages {
+        self.saved_outages(&Kind::Outages.key(tenant, ""))
+    }
+
+    /// The outages of all tenants together, which are the only ones that release 0.2.0 knows. There
+    /// are none from format level 3 on.
+    pub(crate) fn outages_of_all(&self) -> Outages {
+        self.saved_outages(OUTAGES)
+    }
+
+    fn saved_outages(&self, key: &str) -> Outages {
+        let saved = self.cluster.rule_states().states.get(key).cloned();
         saved.and_then(|saved| unpack(&saved).ok()).unwrap_or_default()
     }
 
@@ -442,13 +443,12 @@ impl Rules {
         to: Timestamp,
     ) -> Result<Backfill, RulesError> {
         self.cluster.change(MetadataCommand::Barrier).await?;
-        let catalogue = self.catalogue();
+        if let Some(pause) = self.pauses(tenant).pop() {
+            return Err(RulesError::Invalid(pause));
+        }
+        let rules = self.rules_of(tenant);
         let ordered_at = self.clock.now();
-        if !catalogue
-            .groups_of(tenant)
-            .iter()
-            .any(|scheduled| filter.rules(scheduled).next().is_some())
-        {
+        if !rules.groups.iter().any(|scheduled| filter.rules(scheduled).next().is_some()) {
             return Err(RulesError::NotFound(
                 "no recording rule has these names: see 'tributary ctl rule list'".into(),
             ));
@@ -477,7 +477,12 @@ impl Rules {
         scheduled: &ScheduledGroup,
     ) -> Result<GroupState, UnreadableState> {
         let book = self.cluster.rule_states();
-        let saved = book.states.get(&scheduled.key).map(|state| unpack(state)).transpose();
+        let limits = self.cluster.metadata().tenant_registry.limits(&scheduled.tenant);
+        // Release 0.2.0 has limited only the compressed size.
+        let most = Limit::ALERT_BYTES.set_to(limits.alert_bytes).allowed;
+        let most = most.max(Limit::ALERT_BYTES.allowed).saturating_mul(2);
+        let saved = book.states.get(&scheduled.key);
+        let saved = saved.map(|state| unpack_up_to(state, most)).transpose();
         saved.map(Option::unwrap_or_default).map_err(UnreadableState)
     }
 
@@ -494,6 +499,15 @@ impl Rules {
 fn thresholds(files: &Documents, tenant: &Tenant) -> Thresholds {
     let document = files.get(&Kind::File.key(tenant, THRESHOLDS_FILE));
     document.and_then(|document| unpack(document).ok()).unwrap_or_default()
+}
+
+fn to_changes(files: Vec<FileChange>, is_configured: bool) -> Result<Vec<Change>, RulesError> {
+    let mut changes = Vec::new();
+    for FileChange { name, text } in files {
+        check_name(&name)?;
+        changes.push((name, Some(StoredFile { text, is_configured })));
+    }
+    Ok(changes)
 }
 
 fn check_name(name: &str) -> Result<(), RulesError> {

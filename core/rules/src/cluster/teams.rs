@@ -1,22 +1,24 @@
 //! The changes that a team makes to the rules of its own tenant (decision 0121). They have limits
-//! that those of an operator do not have, since all tenants share one evaluator and one Raft group.
+//! that those of an operator do not have, since all tenants share the cores and one Raft group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tributary_metadata::{DocumentChanges, MetadataCommand, Rejection, document_digest};
+use tributary_access::Limits;
+use tributary_metadata::{MetadataCommand, Rejection, document_digest};
 use tributary_model::{Limit, Tenant};
 use tributary_proto::link::Levels;
 use tributary_raft::ChangeError;
 use tributary_runtime::off_runtime;
 use tributary_time::Millis;
 
-use super::catalogue::BUILT_IN;
+use super::changes::Change;
 use super::document::{Kind, unpack};
 use super::encoding::proto::StoredFile;
-use super::{FileChange, Rules, RulesError, SLO_FILE, THRESHOLDS_FILE, no_file};
-use crate::definition::{RuleGroup, RulerGroup, parse_file};
-use crate::slo::{self, Objectives};
+use super::loading::Sources;
+use super::rule_file::{BUILT_IN, RuleFile};
+use super::{Rules, RulesError};
+use crate::definition::RulerGroup;
 
 /// The shortest interval that a team may give a rule group. Each evaluation is a Raft entry.
 const LEAST_INTERVAL: Millis = Millis::from_secs(10);
@@ -35,7 +37,8 @@ impl Rules {
     /// The rule groups that the ruler API shows, by the names of their files. The built-in files
     /// and those of a configuration are left out, since a tool would try to delete them.
     pub fn namespaces(&self, tenant: &Tenant) -> BTreeMap<String, Vec<RulerGroup>> {
-        let files = self.stored_files(tenant).into_iter();
+        let files = self.catalogue().sources(tenant).texts().into_iter();
+        let files = files.filter_map(|(name, file)| Some((name, file.ok()?)));
         let own = files.filter(|(name, file)| !file.is_configured && !name.starts_with(BUILT_IN));
         let read =
             own.filter_map(|(name, file)| Some((name, RulerGroup::all_in(&file.text).ok()?)));
@@ -98,13 +101,8 @@ impl Rules {
             let mut groups = groups.map_err(|error| unreadable(error.to_string()))?;
             change(&mut groups)?;
             let text = (!groups.is_empty()).then(|| RulerGroup::file_with(&groups));
-            self.check_limits(tenant, author, &[(name, text.as_deref())])?;
-            let files: DocumentChanges = match text {
-                Some(text) => {
-                    self.checked(tenant, vec![FileChange { name: name.into(), text }], false)?
-                }
-                None => [(key.clone(), None)].into(),
-            };
+            let file = text.map(|text| StoredFile { text, is_configured: false });
+            let files = self.checked(tenant, author, &[(name.into(), file)])?;
             let expected = [(key.clone(), document_digest(known.as_ref()))].into();
             attempts += 1;
             match self.cluster.change(MetadataCommand::PutRuleFiles { files, expected }).await {
@@ -125,92 +123,62 @@ impl Rules {
         self.cluster.change(MetadataCommand::Barrier).await?;
         Ok(guard)
     }
+}
 
-    /// Checks a team's changes against the tenant's limits. Each change is the name of a file with
-    /// its new text, or `None` to delete it. A change that exceeds a limit by less than before is
-    /// allowed.
-    pub(super) fn check_limits(
-        &self,
-        tenant: &Tenant,
-        author: Author,
-        changes: &[(&str, Option<&str>)],
-    ) -> Result<(), RulesError> {
-        if author == Author::Operator {
-            return Ok(());
+/// Checks the names and the size of a team's changes. A change that exceeds a limit by less than
+/// before is allowed.
+pub(super) fn check_texts(sources: &Sources, changes: &[Change]) -> Result<(), RulesError> {
+    let stored = sources.texts();
+    let stored = stored.iter().filter_map(|(name, file)| Some((name, file.as_ref().ok()?)));
+    let mut files: BTreeMap<_, _> = stored.collect();
+    let bytes = |files: &BTreeMap<&String, &StoredFile>| {
+        files.iter().map(|(name, file)| name.len() + file.text.len()).sum::<usize>()
+    };
+    let before = bytes(&files);
+    let mut names = BTreeSet::new();
+    for (name, file) in changes {
+        if !names.insert(name) {
+            return Err(RulesError::Invalid(format!("the rule file {name} is given twice")));
         }
-        let limits = self.cluster.metadata().tenant_registry.limits(tenant);
-        let stored = self.stored_files(tenant);
-        let before: BTreeMap<_, _> =
-            stored.iter().map(|(name, file)| (&**name, &*file.text)).collect();
-        let mut after = before.clone();
-        let mut names = BTreeSet::new();
-        for (name, text) in changes {
-            if !names.insert(name) {
-                return Err(RulesError::Invalid(format!("the rule file {name} is given twice")));
-            }
-            Limit::RULE_FILE_NAME_BYTES.check(name.len())?;
-            if stored.get(*name).is_some_and(|file| file.is_configured) {
-                return Err(RulesError::Invalid(format!(
-                    "the rule file {name} comes from the configuration of the cluster: ask an operator to change it there"
-                )));
-            }
-            match text {
-                Some(text) => after.insert(name, text),
-                None => Some(after.remove(name).ok_or_else(|| no_file(tenant, name))?),
-            };
+        Limit::RULE_FILE_NAME_BYTES.check(name.len())?;
+        if files.remove(name).is_some_and(|file| file.is_configured) {
+            return Err(RulesError::Invalid(format!(
+                "the rule file {name} comes from the configuration of the cluster: ask an operator to change it there"
+            )));
         }
-        let check = |limit: Limit, before: usize, after: usize| {
-            if after > before { limit.check(after) } else { Ok(()) }
-        };
-        let bytes = |files: &BTreeMap<&str, &str>| {
-            files.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>()
-        };
-        check(Limit::RULE_BYTES.set_to(limits.rule_bytes), bytes(&before), bytes(&after))?;
-
-        let catalogue = self.catalogue();
-        let own = catalogue.files_of(tenant).iter();
-        let mut rules: BTreeMap<_, _> =
-            own.map(|file| (&*file.name, count(file.groups.iter().map(Arc::as_ref)))).collect();
-        let rules_before = rules.values().sum();
-        for (name, text) in changes {
-            let Some(text) = text else {
-                rules.remove(name);
-                continue;
-            };
-            let groups = off_runtime(|| self.groups_in(name, text));
-            if let Some(group) = groups.iter().find(|group| group.interval < LEAST_INTERVAL) {
-                return Err(RulesError::Invalid(format!(
-                    "{name}: the group {:?} has an interval below 10s, which only an operator may apply",
-                    group.name
-                )));
-            }
-            rules.insert(name, count(groups.iter()));
-        }
-        Ok(check(Limit::RULES.set_to(limits.rules), rules_before, rules.values().sum())?)
+        files.extend(file.as_ref().map(|file| (name, file)));
     }
+    check_growth(Limit::RULE_BYTES.set_to(sources.limits.rule_bytes), before, bytes(&files))
+}
 
-    /// The rule groups in the text of a file. A text with mistakes has none, and the change that
-    /// follows reports the mistakes.
-    fn groups_in(&self, name: &str, text: &str) -> Vec<RuleGroup> {
-        if name != SLO_FILE {
-            return parse_file(name, text).unwrap_or_default();
+/// Checks the intervals in the files that a team has changed, and the number of all rules.
+pub(super) fn check_rules(
+    limits: Limits,
+    before: &[RuleFile],
+    after: &[RuleFile],
+    changed: &BTreeSet<&str>,
+) -> Result<(), RulesError> {
+    for file in after.iter().filter(|file| changed.contains(&*file.name)) {
+        if let Some(group) = file.groups().iter().find(|group| group.interval < LEAST_INTERVAL) {
+            return Err(RulesError::Invalid(format!(
+                "{}: the group {:?} has an interval below 10s, which only an operator may apply",
+                file.name, group.name
+            )));
         }
-        let rules = Objectives::parse(text)
-            .map(|objectives| slo::rule_file(&objectives, &self.options.naming));
-        parse_file(name, &rules.unwrap_or_default()).unwrap_or_default()
     }
+    let [before, after] = [before, after].map(|files| files.iter().map(count).sum());
+    check_growth(Limit::RULES.set_to(limits.rules), before, after)
+}
 
-    fn stored_files(&self, tenant: &Tenant) -> BTreeMap<String, StoredFile> {
-        let files = self.cluster.metadata().rule_files.clone();
-        let own = Kind::File
-            .all(&files)
-            .filter(|(owner, name, _)| owner == tenant && *name != THRESHOLDS_FILE);
-        own.filter_map(|(_, name, file)| Some((name.to_owned(), unpack(file).ok()?))).collect()
+fn check_growth(limit: Limit, before: usize, after: usize) -> Result<(), RulesError> {
+    if after > before {
+        limit.check(after)?;
     }
+    Ok(())
 }
 
 /// The number of rules in a file, for the tenant's limit. A rule group or a file without rules has
 /// a cost too, so it counts as one.
-fn count<'a>(groups: impl Iterator<Item = &'a RuleGroup>) -> usize {
-    groups.map(|group| group.rules.len().max(1)).sum::<usize>().max(1)
+fn count(file: &RuleFile) -> usize {
+    file.groups().iter().map(|group| group.rules.len().max(1)).sum::<usize>().max(1)
 }

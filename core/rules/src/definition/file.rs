@@ -1,10 +1,11 @@
 //! Checks a rule file, and names each mistake with its line, rule group and rule.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde_saphyr::Spanned;
 use thiserror::Error;
-use tributary_model::METRIC_NAME;
+use tributary_model::{Limit, METRIC_NAME};
 use tributary_query::selectors;
 use tributary_time::Millis;
 use xxhash_rust::xxh3::xxh3_64;
@@ -14,12 +15,25 @@ use super::yaml::{
 };
 use super::{Alerting, Rule, RuleGroup};
 use crate::duration::parse_duration;
+use crate::shortened::shortened;
 use crate::template::Template;
 
 /// The interval of a rule group that names none.
 const USUAL_INTERVAL: Millis = Millis::MINUTE;
 /// The shortest interval of a rule group. Each evaluation is an entry in the cluster's Raft log.
 const LEAST_INTERVAL: Millis = Millis::SECOND;
+/// The number of mistakes after which the rest of a file is not checked.
+const MAX_MISTAKES: usize = 100;
+/// The most characters of a name, and of the explanation, in the message about one mistake.
+const QUOTED_CHARS: usize = 100;
+const MISTAKE_CHARS: usize = 1000;
+
+/// The estimated memory of a rule or a rule group, and of a label, an annotation or a matcher,
+/// without their texts.
+const RULE_BYTES: usize = 1024;
+const FIELD_BYTES: usize = 128;
+/// What each byte of a query counts towards the memory. Parsing is most of its cost.
+const BYTES_PER_QUERY_BYTE: usize = 8;
 
 #[derive(Debug, Error)]
 #[error("{}", mistakes.iter().map(|mistake| format!("{file}: {mistake}")).collect::<Vec<_>>().join("\n"))]
@@ -30,13 +44,37 @@ pub struct InvalidFile {
 
 /// Parses and checks the text of a rule file. `file` is the name that errors show.
 pub fn parse_file(file: &str, text: &str) -> Result<Vec<RuleGroup>, InvalidFile> {
+    parse_within(file, text, Limit::RULE_MEMORY.set_to(Some(u64::MAX)), &mut 0)
+}
+
+/// Parses a rule file as [`parse_file`] does, and adds the memory of its rules to `used_bytes`. It
+/// stops as soon as that exceeds the limit. A short text can need a lot, since the labels of a rule
+/// group count for each of its rules, and YAML can repeat any part by an alias.
+pub(crate) fn parse_within(
+    file: &str,
+    text: &str,
+    memory: Limit,
+    used_bytes: &mut usize,
+) -> Result<Vec<RuleGroup>, InvalidFile> {
     let invalid = |mistakes| InvalidFile { file: file.into(), mistakes };
     let documents = read_documents(text).map_err(|mistake| invalid(vec![mistake.to_string()]))?;
-    let mut checker = Checker::default();
+    let mut checker = Checker {
+        mistakes: Vec::new(),
+        group_names: BTreeSet::new(),
+        place: String::new(),
+        templates: BTreeMap::new(),
+        memory,
+        used_bytes: *used_bytes,
+        has_stopped: false,
+    };
     let mut groups: Vec<_> =
         documents.into_iter().flat_map(|fields| checker.document(fields)).collect();
+    if !checker.mistakes.is_empty() {
+        return Err(invalid(checker.mistakes));
+    }
     number_repeated(groups.iter_mut().map(|group| &mut group.name));
-    if checker.mistakes.is_empty() { Ok(groups) } else { Err(invalid(checker.mistakes)) }
+    *used_bytes = checker.used_bytes;
+    Ok(groups)
 }
 
 /// Makes the names of rule groups unique: a second `g` becomes `g (2)`. Kubernetes resources may
@@ -60,12 +98,17 @@ pub(crate) fn is_plain_file(text: &str) -> bool {
         .is_ok_and(|file| file.is_none_or(|file| file.unknown.is_empty()))
 }
 
-#[derive(Default)]
 struct Checker {
     mistakes: Vec<String>,
     group_names: BTreeSet<String>,
     /// The text by which error messages name the rule group and the rule that are being checked.
     place: String,
+    /// The templates so far by their texts, which equal ones share.
+    templates: BTreeMap<String, Arc<Template>>,
+    memory: Limit,
+    used_bytes: usize,
+    /// Whether the rest of the file is skipped, because of its size or of too many mistakes.
+    has_stopped: bool,
 }
 
 impl Checker {
@@ -82,17 +125,18 @@ impl Checker {
         let spec = fields.spec.unwrap_or_default();
         self.unknown(&spec.unknown, SpecFields::FIELDS);
         let own = fields.groups.into_iter().chain(spec.groups).flatten();
-        let mut groups: Vec<_> = own.map(|group| self.group(group)).collect();
+        let mut groups: Vec<_> = own.map_while(|group| self.group(group)).collect();
         groups.extend(fields.items.into_iter().flatten().flat_map(|item| self.document(item)));
         groups
     }
 
-    fn group(&mut self, group: Spanned<GroupFields>) -> RuleGroup {
+    fn group(&mut self, group: Spanned<GroupFields>) -> Option<RuleGroup> {
         let line = line(&group);
         let fields = group.value;
         let name = fields.name.map(|name| name.value).unwrap_or_default();
-        let place = format!(", group {name:?}");
+        let place = format!(", group {:?}", shortened(&name, QUOTED_CHARS));
         self.place.clone_from(&place);
+        self.charge(line, RULE_BYTES + name.len())?;
         if name.is_empty() {
             self.report(line, "a group needs a name");
         } else if !self.group_names.insert(name.clone()) {
@@ -120,21 +164,21 @@ impl Checker {
         let on_edges = on_edges.unwrap_or(false);
         let labels = fields.labels.unwrap_or_default();
         let mut rules = Vec::new();
-        let mut ids = BTreeSet::new();
+        let mut uses = BTreeMap::<u64, u64>::new();
         for (number, fields) in (1..).zip(fields.rules.into_iter().flatten()) {
             self.place = format!("{place}, rule {number}");
-            let mut rule = self.rule(fields, labels.clone());
+            let mut rule = self.rule(fields, &labels)?;
             // Rules with the same name and labels are distinguished by their order.
-            while !ids.insert(rule.id) {
-                rule.id = rule.id.wrapping_add(1);
-            }
+            let earlier = uses.entry(rule.id).or_default();
+            rule.id = rule.id.wrapping_add(*earlier);
+            *earlier += 1;
             rules.push(rule);
         }
         let limit = limit.and_then(|limit| limit.try_into().ok()).unwrap_or(0);
-        RuleGroup { name, interval, query_offset, limit, on_edges, rules, is_silent: false }
+        Some(RuleGroup { name, interval, query_offset, limit, on_edges, rules, is_silent: false })
     }
 
-    fn rule(&mut self, rule: Spanned<RuleFields>, mut labels: TextMap) -> Rule {
+    fn rule(&mut self, rule: Spanned<RuleFields>, group_labels: &TextMap) -> Option<Rule> {
         let line = line(&rule);
         let fields = rule.value;
         let given = |text: Option<Text>| text.filter(|text| !text.value.is_empty());
@@ -142,7 +186,14 @@ impl Checker {
         let alert = given(fields.alert);
         let name =
             alert.as_ref().or(record.as_ref()).map(|name| name.value.clone()).unwrap_or_default();
-        self.place += &format!(" ({name})");
+        self.place += &format!(" ({})", shortened(&name, QUOTED_CHARS));
+        let texts = [Some(group_labels), fields.labels.as_ref(), fields.annotations.as_ref()];
+        let text_bytes: usize = texts.into_iter().flatten().map(text_bytes).sum();
+        let query_bytes = fields.expr.as_ref().map_or(0, |expr| expr.value.len());
+        self.charge(
+            line,
+            RULE_BYTES + name.len() + text_bytes + BYTES_PER_QUERY_BYTE * query_bytes,
+        )?;
         if record.is_some() == alert.is_some() {
             self.report(line, "a rule needs either record or alert");
         }
@@ -158,6 +209,9 @@ impl Checker {
                 None
             }
         };
+        let matchers = selectors.iter().flatten().flatten();
+        self.charge(line, matchers.map(|matcher| FIELD_BYTES + matcher.regex_bytes()).sum())?;
+        let mut labels = group_labels.clone();
         labels.extend(fields.labels.unwrap_or_default());
         for (name, value) in
             labels.iter().filter(|(name, _)| ["", METRIC_NAME].contains(&name.as_str()))
@@ -183,7 +237,7 @@ impl Checker {
             .map(|(name, value)| (name, value.value.unwrap_or_default()))
             .collect();
         let identity = serde_json::to_vec(&(&name, &labels, alerting.is_some()));
-        Rule {
+        Some(Rule {
             id: xxh3_64(&identity.expect("text can be encoded")),
             name,
             query: expr.map(|expr| expr.value.trim().into()).unwrap_or_default(),
@@ -191,15 +245,25 @@ impl Checker {
             alerting,
             selectors: selectors.unwrap_or_default(),
             parsed: None,
-        }
+        })
     }
 
-    fn templates(&mut self, kind: &str, texts: &TextMap) -> Vec<(String, Template)> {
-        let parse = |(name, text): (&String, &Spanned<Option<String>>)| {
-            let template = Template::parse(text.value.as_deref().unwrap_or_default());
-            Some((name.clone(), self.check(text, &format!("{kind} {name}"), template)?))
+    fn templates(&mut self, kind: &str, texts: &TextMap) -> Vec<(String, Arc<Template>)> {
+        let parse = |(name, text): (&String, _)| {
+            Some((name.clone(), self.template(&format!("{kind} {name}"), text)?))
         };
         texts.iter().filter_map(parse).collect()
+    }
+
+    fn template(&mut self, field: &str, given: &Spanned<Option<String>>) -> Option<Arc<Template>> {
+        let text = given.value.as_deref().unwrap_or_default();
+        if let Some(known) = self.templates.get(text) {
+            return Some(Arc::clone(known));
+        }
+        self.charge(line(given), Template::parsed_bytes(text))?;
+        let template = Arc::new(self.check(given, field, Template::parse(text))?);
+        self.templates.insert(text.into(), Arc::clone(&template));
+        Some(template)
     }
 
     fn duration(&mut self, field: &str, text: &Option<Text>) -> Millis {
@@ -230,9 +294,35 @@ impl Checker {
             .ok()
     }
 
-    fn report(&mut self, line: u64, mistake: &str) {
-        self.mistakes.push(format!("line {line}{}: {mistake}", self.place));
+    /// Counts memory before it is used. Returns `None` if the rest of the file has to be skipped.
+    fn charge(&mut self, line: u64, bytes: usize) -> Option<()> {
+        self.used_bytes = self.used_bytes.saturating_add(bytes);
+        if let Err(exceeded) = self.memory.check(self.used_bytes) {
+            let advice = "use fewer labels, templates and regular expressions, or ask an operator \
+                          to raise the limit";
+            self.report(line, &format!("{exceeded}: {advice}"));
+            self.has_stopped = true;
+        }
+        (!self.has_stopped).then_some(())
     }
+
+    fn report(&mut self, line: u64, mistake: &str) {
+        if self.has_stopped {
+            return;
+        }
+        let mistake = shortened(mistake, MISTAKE_CHARS);
+        self.mistakes.push(format!("line {line}{}: {mistake}", self.place));
+        if self.mistakes.len() == MAX_MISTAKES {
+            self.mistakes.push("the rest of the file was not checked".into());
+            self.has_stopped = true;
+        }
+    }
+}
+
+fn text_bytes(texts: &TextMap) -> usize {
+    let bytes =
+        texts.iter().map(|(name, text)| name.len() + text.value.as_ref().map_or(0, String::len));
+    FIELD_BYTES * texts.len() + 2 * bytes.sum::<usize>()
 }
 
 fn line<T>(value: &Spanned<T>) -> u64 {

@@ -5,14 +5,15 @@ mod ruler;
 mod yaml;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use tributary_model::{Labels, METRIC_NAME};
 use tributary_query::ParsedQuery;
 use tributary_selection::Matcher;
 use tributary_time::{Millis, Timestamp};
 
-pub(crate) use self::file::is_plain_file;
 pub use self::file::{InvalidFile, parse_file};
+pub(crate) use self::file::{is_plain_file, parse_within};
 pub use self::ruler::RulerGroup;
 pub use self::yaml::YamlError;
 pub(crate) use self::yaml::read_yaml;
@@ -59,8 +60,8 @@ pub struct Alerting {
     /// How long an alert stays pending before it fires: the rule's field `for`.
     pub pending: Millis,
     pub keep_firing: Millis,
-    pub annotations: Vec<(String, Template)>,
-    pub(crate) labels: Vec<(String, Template)>,
+    pub annotations: Vec<(String, Arc<Template>)>,
+    pub(crate) labels: Vec<(String, Arc<Template>)>,
 }
 
 impl RuleGroup {
@@ -97,6 +98,13 @@ impl Rule {
         self.selectors.iter().any(|selector| has_name(selector) && other.may_match(selector))
     }
 
+    /// Whether the rule's templates may call `query`, which can read any series.
+    pub(crate) fn may_query_in_templates(&self) -> bool {
+        let alerting = self.alerting.iter();
+        let mut all = alerting.flat_map(|rule| rule.labels.iter().chain(&rule.annotations));
+        all.any(|(_, template)| template.has_actions() && template.text().contains("query"))
+    }
+
     /// Whether the rule may write a series.
     pub(crate) fn may_write(&self, series: &Labels) -> bool {
         let has = |(name, value): (&str, &str)| series.get(name).unwrap_or_default() == value;
@@ -116,11 +124,19 @@ impl Rule {
     }
 
     /// The labels under which a recording rule writes a series of its result.
-    pub(crate) fn recorded(&self, mut labels: Labels) -> Labels {
-        labels.set(METRIC_NAME, &self.name);
-        for (name, value) in &self.labels {
-            labels.set(name, value);
-        }
-        labels
+    pub(crate) fn recorded(&self, labels: &Labels) -> Labels {
+        let own = self.labels.iter().map(|(name, value)| (&**name, &**value));
+        with_labels(labels, own.chain([(METRIC_NAME, &*self.name)]))
     }
+}
+
+/// Returns `labels` after `changes` were set, of which an empty value removes a label. Setting
+/// thousands of them one by one would take quadratic time.
+pub(crate) fn with_labels<'a>(
+    labels: &'a Labels,
+    changes: impl IntoIterator<Item = (&'a str, &'a str)>,
+) -> Labels {
+    let mut all: BTreeMap<_, _> = labels.iter().collect();
+    all.extend(changes);
+    Labels::from_pairs(all)
 }

@@ -7,6 +7,13 @@ use serde::de::{Deserialize, DeserializeOwned, Deserializer, IgnoredAny, MapAcce
 use serde_saphyr::{Spanned, UserMessageFormatter};
 use thiserror::Error;
 
+/// How large the texts of a file may become through aliases, in bytes: so much, or the size of the
+/// file times a factor.
+const MIN_EXPANDED_BYTES: usize = 8 << 20;
+const EXPANSION_FACTOR: usize = 16;
+/// How many keys and values the aliases of a file may stand for: so many, or one for each four bytes.
+const MIN_REPEATED_NODES: usize = 100_000;
+
 pub(super) type Text = Spanned<String>;
 pub(super) type TextMap = BTreeMap<String, Spanned<Option<String>>>;
 
@@ -96,7 +103,8 @@ pub struct YamlError(String);
 pub(crate) fn read_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
     let mut path = String::new();
     // Files of SLOs are stored as text, and 0.1.0 has accepted numbers and booleans in quotes.
-    let options = serde_saphyr::options! { coerce_quoted_scalars: true };
+    let mut options = limited(text);
+    options.coerce_quoted_scalars = true;
     let read = serde_saphyr::with_deserializer_from_str_with_options(text, options, |reader| {
         serde_path_to_error::deserialize(reader).map_err(|error| {
             path =
@@ -112,13 +120,42 @@ pub(crate) fn read_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError>
 
 /// Reads all documents of a text that are not empty.
 pub(super) fn read_documents<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, YamlError> {
-    serde_saphyr::from_multiple(text).map_err(|error| {
-        let has_several = serde_saphyr::from_multiple::<IgnoredAny>(text)
-            .is_ok_and(|documents| documents.len() > 1);
+    serde_saphyr::from_multiple_with_options(text, limited(text)).map_err(|error| {
+        let has_several =
+            serde_saphyr::from_multiple_with_options::<IgnoredAny>(text, limited(text))
+                .is_ok_and(|documents| documents.len() > 1);
         // Only `read_yaml` reports the path to the mistake.
         let with_path = if has_several { None } else { read_yaml::<T>(text).err() };
         with_path.unwrap_or_else(|| {
             YamlError(error.without_snippet().render_with_formatter(&UserMessageFormatter))
         })
     })
+}
+
+/// The options with which the aliases of a small text cannot take much memory.
+fn limited(text: &str) -> serde_saphyr::Options {
+    let bytes = MIN_EXPANDED_BYTES.max(EXPANSION_FACTOR * text.len());
+    serde_saphyr::options! {
+        budget: serde_saphyr::budget! {
+            max_total_scalar_bytes: bytes,
+            max_recorded_anchor_bytes: bytes,
+        },
+        alias_limits: serde_saphyr::alias_limits! {
+            max_total_replayed_events: MIN_REPEATED_NODES.max(text.len() / 4),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn aliases_may_repeat_a_text_but_not_without_bounds() {
+        let read = |aliases: usize| {
+            let text = format!("[&a {}{}]", "x".repeat(90_000), ", *a".repeat(aliases));
+            [read_yaml::<Vec<String>>(&text).is_ok(), read_documents::<Vec<String>>(&text).is_ok()]
+        };
+        assert_eq!([read(80), read(100)], [[true; 2], [false; 2]]);
+    }
 }

@@ -1,23 +1,24 @@
 //! Runs the queries of rules.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument, debug_span};
-use tributary_model::{Labels, Tenant};
+use tributary_model::Labels;
 use tributary_query::report::{QueryDescription, Requester, SlowQueries, TARGET};
 use tributary_query::source::{SeriesSource, SourceError};
-use tributary_query::{Engine, Error, Params, ParsedQuery, QueryResult, Sample, Steps, Value};
-use tributary_reader::{AggregateRequest, QueryOptions, QueryReads, Reader};
-use tributary_runtime::{Budget, BudgetMetrics, Share};
-use tributary_time::{Millis, Timestamp};
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+use tributary_query::{
+    Engine, Error, Params, ParsedQuery, QueryResult, Sample, Steps, Value, Warning,
+};
+use tributary_reader::{QueryOptions, QueryReads, Reader};
+use tributary_time::Timestamp;
 
+use super::budget::RuleBudget;
 use super::error::EvaluationError;
+use super::lane::Lane;
 use super::own_memory::OwnMemory;
+use super::permits::{Permits, SMALL_QUERIES};
 use super::results::{Results, WithResults};
 
 /// The text of a query, and its parsed form if that is known.
@@ -27,81 +28,50 @@ pub(super) struct RuleQuery<'a> {
     pub(super) parsed: Option<&'a ParsedQuery>,
 }
 
+/// The result of a rule's query.
+pub(super) struct Found {
+    pub(super) samples: Vec<Sample>,
+    pub(super) warnings: Vec<Warning>,
+}
+
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
-
-/// The duration above which a query counts as slow the next time that it runs.
-const SLOW_QUERY: Duration = Duration::from_secs(2);
-
-/// Limits the queries that run at the same time. Slow queries may use only half of the slots, so
-/// that they cannot delay the others. A free slot goes to the waiting tenant that holds the fewest.
-pub(crate) struct Permits {
-    slots: Budget<Tenant>,
-    slow_slots: Budget<Tenant>,
-    /// The hashes of the queries that are slow, each with its tenant.
-    slow: Mutex<BTreeSet<u64>>,
-}
-
-impl Permits {
-    pub(crate) fn new(slots: usize, metrics: Arc<BudgetMetrics>) -> Self {
-        Permits {
-            slots: Budget::with_metrics(slots, metrics),
-            slow_slots: Budget::new(slots.div_ceil(2)),
-            slow: Mutex::default(),
-        }
-    }
-
-    pub(crate) async fn run<T>(
-        &self,
-        tenant: &Tenant,
-        query: &str,
-        running: impl Future<Output = T>,
-    ) -> T {
-        let slow = || self.slow.lock();
-        let hash = xxh3_64_with_seed(query.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
-        let was_slow = slow().contains(&hash);
-        let waiting = debug_span!(target: TARGET, "wait_for_slot");
-        let _slow_slot = if was_slow {
-            Some(self.slow_slots.acquire_for(tenant, Share::All, 1).await)
-        } else {
-            None
-        };
-        let _slot = self.slots.acquire_for(tenant, Share::All, 1).await;
-        drop(waiting);
-        let began = Instant::now();
-        let outcome = running.await;
-        if began.elapsed() > SLOW_QUERY {
-            slow().insert(hash);
-        } else {
-            slow().remove(&hash);
-        }
-        outcome
-    }
-}
+/// The least memory of a query that runs without a slot, in bytes.
+const MIN_SMALL_BYTES: usize = 1 << 20;
+/// The number of a rule group's rules that are evaluated at once if they read through other cores.
+const DISTANT_RULES: usize = 16;
 
 /// How the queries of rules read the shards.
 #[derive(Clone)]
 pub(crate) struct Stored {
-    pub(crate) reader: Reader,
-    pub(crate) options: QueryOptions,
-    /// The reads that all queries share at their first attempt. With `None`, each has its own.
-    pub(crate) shared: Option<Arc<QueryReads>>,
+    reader: Reader,
+    options: QueryOptions,
+    /// The opening of the shards that all queries share at their first attempt.
+    pub(crate) shared: Arc<QueryReads>,
+    is_distant: bool,
 }
 
 impl Stored {
-    /// Lets all further queries share one read: see [`QueryReads::share_ranges`].
-    pub(crate) fn share_ranges(&mut self, request: AggregateRequest, ranges: Vec<Millis>) {
-        self.shared.insert(self.new_reads()).share_ranges(request, ranges);
+    pub(crate) fn new(reader: Reader, options: QueryOptions) -> Self {
+        let shared = Arc::new(reader.query(options.clone()));
+        Stored { is_distant: reader.needs_other_cores(), reader, options, shared }
     }
+}
 
-    fn new_reads(&self) -> Arc<QueryReads> {
-        Arc::new(self.reader.query(self.options.clone()))
-    }
+/// One query, with all that it reads besides the shards.
+#[derive(Clone, Copy)]
+struct Request<'a> {
+    results: &'a Results,
+    query: RuleQuery<'a>,
+    time: Timestamp,
+    /// The steps of a range query.
+    steps: Option<Steps>,
 }
 
 #[derive(Clone)]
 pub(crate) struct Querier {
     pub(crate) engine: Engine,
-    pub(crate) tenant: Tenant,
+    pub(crate) lane: Lane,
+    pub(crate) budget: Arc<RuleBudget>,
     /// The series in the shards. `None` in the unit tests of rules, which have all data in memory.
     pub(crate) stored: Option<Stored>,
     /// The latest results of rules. They have been written to the shards, but the replica that a
@@ -126,38 +96,49 @@ impl Querier {
         query: &str,
         time: Timestamp,
     ) -> Result<Vec<Sample>, EvaluationError> {
-        self.instant_parsed(results, RuleQuery { text: query, parsed: None }, time).await
+        let query = RuleQuery { text: query, parsed: None };
+        Ok(self.instant_parsed(results, query, time, &mut Duration::default()).await?.samples)
     }
 
+    /// Runs an instant query, and adds its time to `took`, without the time that it waits for a slot.
     pub(super) async fn instant_parsed(
         &self,
         results: &Results,
         query: RuleQuery<'_>,
         time: Timestamp,
-    ) -> Result<Vec<Sample>, EvaluationError> {
-        let answer = self.run(results, query, time, None).await.map_err(|error| match error {
+        took: &mut Duration,
+    ) -> Result<Found, EvaluationError> {
+        let request = Request { results, query, time, steps: None };
+        let answer = self.run(request, took).await.map_err(|error| match error {
             Error::Timeout => EvaluationError::Timeout(self.engine.options().timeout),
             other => EvaluationError::Query(other),
         })?;
-        match answer.value {
-            Value::Vector(samples) => Ok(samples),
-            Value::Scalar(time, value) => Ok(vec![Sample::float(Labels::default(), time, value)]),
-            Value::String(..) | Value::Matrix(_) => Err(EvaluationError::WrongType),
-        }
+        let samples = match answer.value {
+            Value::Vector(samples) => samples,
+            Value::Scalar(time, value) => vec![Sample::float(Labels::default(), time, value)],
+            Value::String(..) | Value::Matrix(_) => return Err(EvaluationError::WrongType),
+        };
+        Ok(Found { samples, warnings: answer.warnings })
     }
 
     pub(crate) async fn range(&self, query: &str, steps: Steps) -> Result<QueryResult, Error> {
         let query = RuleQuery { text: query, parsed: None };
-        self.run(&Results::default(), query, steps.start, Some(steps)).await
+        let results = &Results::default();
+        let request = Request { results, query, time: steps.start, steps: Some(steps) };
+        self.run(request, &mut Duration::default()).await
     }
 
-    async fn run(
-        &self,
-        results: &Results,
-        query: RuleQuery<'_>,
-        time: Timestamp,
-        steps: Option<Steps>,
-    ) -> Result<QueryResult, Error> {
+    /// The number of independent rules that are evaluated at once.
+    pub(super) fn concurrency(&self) -> usize {
+        if self.is_distant() { DISTANT_RULES } else { self.permits.slots_of_lane() }
+    }
+
+    fn is_distant(&self) -> bool {
+        self.stored.as_ref().is_some_and(|stored| stored.is_distant)
+    }
+
+    async fn run(&self, request: Request<'_>, took: &mut Duration) -> Result<QueryResult, Error> {
+        let Request { query, time, steps, .. } = request;
         let description = QueryDescription {
             requester: Requester::Evaluator,
             start: steps.map(|steps| steps.start),
@@ -166,43 +147,81 @@ impl Querier {
             ..QueryDescription::new(&self.origin, query.text)
         };
         let span = debug_span!(target: TARGET, "rule_query", query = query.text);
-        let mut watched = self.slow_queries.watch(span, &self.tenant, description);
-        let running = self.run_with_retries(results, query, time, steps);
-        let answer = running.instrument(watched.span()).await;
+        let mut watched = self.slow_queries.watch(span, &self.lane.tenant, description);
+        let answer = self.run_with_retries(request, took).instrument(watched.span()).await;
         watched.set_outcome(answer.as_ref().err().map(|error| error.error_type().as_str()));
         answer
     }
 
     async fn run_with_retries(
         &self,
-        results: &Results,
-        RuleQuery { text: query, parsed }: RuleQuery<'_>,
-        time: Timestamp,
-        steps: Option<Steps>,
+        request: Request<'_>,
+        took: &mut Duration,
     ) -> Result<QueryResult, Error> {
-        let mut shared = self.stored.as_ref().and_then(|stored| stored.shared.clone());
-        let params = Params::default();
+        let stored = self.stored.as_ref();
+        let mut reads = stored.map(|stored| stored.shared.for_another_query());
         loop {
-            // A retry has to open the shards again.
-            let reads = shared.take().or_else(|| self.stored.as_ref().map(Stored::new_reads));
-            let source = WithResults {
-                results: self.recent.iter().map(Arc::as_ref).chain([results]).collect(),
-                stored: reads.as_deref().map(|reads| reads as &dyn SeriesSource),
-                is_in_memory: self.is_in_memory,
-                memory: &self.memory.check,
-            };
-            let running = match steps {
-                Some(steps) => self.engine.range(&source, &self.tenant, query, steps, &params),
-                None => {
-                    self.engine.instant_parsed(&source, &self.tenant, query, parsed, time, &params)
-                }
-            };
-            match self.permits.run(&self.tenant, query, self.memory.run(running)).await {
-                Err(Error::Source(SourceError::Store(_) | SourceError::Lost(_)))
-                    if Instant::now() < self.retry_until => {}
+            match self.run_when_permitted(request, reads.as_ref(), took).await {
+                Err(error) if is_temporary(&error) && Instant::now() < self.retry_until => {}
                 answer => return answer,
             }
+            // A retry has to open the shards again.
+            reads = stored.map(|stored| stored.reader.query(stored.options.clone()));
             sleep(RETRY_BACKOFF).await;
         }
     }
+
+    async fn run_when_permitted(
+        &self,
+        request: Request<'_>,
+        reads: Option<&QueryReads>,
+        took: &mut Duration,
+    ) -> Result<QueryResult, Error> {
+        let text = request.query.text;
+        if self.is_distant() && request.steps.is_none() {
+            let limit_bytes = (self.memory.limit_bytes / SMALL_QUERIES).max(MIN_SMALL_BYTES);
+            let memory = OwnMemory { limit_bytes, ..self.memory.clone() };
+            let running = async {
+                let reads = reads.map(QueryReads::for_small_query);
+                let answer = Box::pin(self.execute(request, reads.as_ref(), &memory, took)).await;
+                answer.as_ref().err().is_none_or(is_temporary).then_some(answer)
+            };
+            if let Some(answer) = self.permits.try_as_small(&self.lane, text, running).await {
+                return answer;
+            }
+        }
+        let running = Box::pin(self.execute(request, reads, &self.memory, took));
+        self.permits.run(&self.lane, text, running).await
+    }
+
+    async fn execute(
+        &self,
+        Request { results, query, time, steps }: Request<'_>,
+        reads: Option<&QueryReads>,
+        memory: &OwnMemory,
+        took: &mut Duration,
+    ) -> Result<QueryResult, Error> {
+        let source = WithResults {
+            results: self.recent.iter().map(Arc::as_ref).chain([results]).collect(),
+            stored: reads.map(|reads| reads as &dyn SeriesSource),
+            is_in_memory: self.is_in_memory,
+            memory: &memory.check,
+        };
+        let RuleQuery { text, parsed } = query;
+        let tenant = &self.lane.tenant;
+        let params = Params::default();
+        let began = Instant::now();
+        let running = match steps {
+            Some(steps) => self.engine.range(&source, tenant, text, steps, &params),
+            None => self.engine.instant_parsed(&source, tenant, text, parsed, time, &params),
+        };
+        let answer = memory.run(running).await;
+        *took += began.elapsed();
+        answer
+    }
+}
+
+/// Whether a query has failed only because a shard could not be read.
+fn is_temporary(error: &Error) -> bool {
+    matches!(error, Error::Source(SourceError::Store(_) | SourceError::Lost(_)))
 }

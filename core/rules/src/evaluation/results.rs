@@ -17,6 +17,14 @@ pub(crate) type Points = BTreeMap<Timestamp, SampleValue>;
 #[derive(Debug, Default)]
 pub(crate) struct Results {
     by_metric: BTreeMap<String, BTreeMap<Labels, Points>>,
+    /// About the memory of all that was added.
+    bytes: usize,
+}
+
+/// What a series or an alert with these labels counts towards a budget.
+pub(super) fn series_bytes(labels: &Labels) -> usize {
+    const OVERHEAD_BYTES: usize = 128;
+    OVERHEAD_BYTES + labels.bytes()
 }
 
 pub(crate) fn is_stale(value: &SampleValue) -> bool {
@@ -42,11 +50,17 @@ impl Results {
     pub(crate) fn add(&mut self, labels: &Labels, time: Timestamp, value: impl Into<SampleValue>) {
         let metric =
             self.by_metric.entry(labels.get(METRIC_NAME).unwrap_or_default().into()).or_default();
-        let known =
-            metric.entry(labels.clone()).or_default().entry(time).or_insert(SampleValue::STALE);
+        let points = metric.entry(labels.clone()).or_default();
+        let value = value.into();
+        self.bytes += value.heap_bytes() + if points.is_empty() { series_bytes(labels) } else { 0 };
+        let known = points.entry(time).or_insert(SampleValue::STALE);
         if is_stale(known) {
-            *known = value.into();
+            *known = value;
         }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub(crate) fn end(&mut self, labels: &Labels, time: Timestamp) {
@@ -57,9 +71,11 @@ impl Results {
         self.by_metric.values().flatten()
     }
 
-    pub(crate) fn retain(&mut self, is_kept: impl Fn(&Labels) -> bool) {
-        for metric in self.by_metric.values_mut() {
-            metric.retain(|labels, _| is_kept(labels));
+    /// Keeps only the series that pass the filter which `filter_for` returns for their metric.
+    pub(crate) fn retain<F: Fn(&Labels) -> bool>(&mut self, filter_for: impl Fn(&str) -> F) {
+        for (metric, series) in &mut self.by_metric {
+            let is_kept = filter_for(metric);
+            series.retain(|labels, _| is_kept(labels));
         }
     }
 

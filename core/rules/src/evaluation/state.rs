@@ -27,6 +27,10 @@ pub struct GroupState {
 pub struct RuleState {
     pub alerts: Vec<Alert>,
     pub error: Option<String>,
+    /// Why the last result may be wrong or incomplete, or its alerts may not have been sent.
+    pub warnings: Vec<String>,
+    /// The number of series that the query has returned last.
+    pub results: u64,
     /// The edges without whose data the rule was evaluated.
     pub late_edges: Vec<String>,
     pub seconds: f32,

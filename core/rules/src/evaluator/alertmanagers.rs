@@ -25,19 +25,13 @@ use tributary_time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::notification::Notification;
-use super::role::RoleCheck;
+use super::notification_queue::{NotificationQueue, Sender};
 use super::standby::Standby;
 use crate::cluster::Options;
 use crate::cluster::alertmanager_target::AlertmanagerTarget;
 use crate::cluster::takeover::Takeover;
 use crate::template::{External, query_link};
 
-/// The size of a queue, in bytes. While it is full, notifications of further alerts are dropped;
-/// each is repeated after a minute.
-const MAX_QUEUE_BYTES: usize = 32 << 20;
-/// The size limit of one request, in bytes. A larger alert is sent alone. Proxies often refuse more
-/// than 1 MiB.
-const REQUEST_BYTES: usize = 512 << 10;
 const RESOLVE_EVERY: Duration = Duration::from_secs(30);
 /// The backoff between DNS lookups of an Alertmanager while no address is known for it.
 const RESOLVE_BACKOFF: Duration = Duration::from_secs(2);
@@ -53,9 +47,9 @@ pub struct Alertmanagers {
     takeover: Option<watch::Receiver<Takeover>>,
     /// In a local copy, the notifications that wait until the edge takes over from its cores.
     standby: Arc<Mutex<Standby>>,
-    /// The evaluator role that produced the latest notification in `standby`. Held-back
-    /// notifications are sent only while this role lasts.
-    standby_role: Mutex<Option<Arc<dyn RoleCheck>>>,
+    /// The sender of each tenant's latest notification in `standby`. Held-back notifications are
+    /// sent only while its role lasts.
+    standby_senders: Mutex<BTreeMap<Tenant, Sender>>,
 }
 
 /// One configured Alertmanager, with a queue for each of its addresses.
@@ -82,18 +76,10 @@ metrics! {
 
 #[derive(Default)]
 struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<NotificationQueue>,
     filled: Notify,
-}
-
-#[derive(Default)]
-struct Waiting {
-    /// The evaluator role that produced the queued alerts. They are dropped once it has ended,
-    /// since the next evaluator sends them.
-    role: Option<Arc<dyn RoleCheck>>,
-    /// The JSON of each alert, by its labels.
-    alerts: BTreeMap<Labels, Arc<str>>,
-    bytes: usize,
+    /// Whether the last request has reached the Alertmanager. `None` before the first one.
+    is_reached: Mutex<Option<bool>>,
 }
 
 impl Alertmanagers {
@@ -109,7 +95,7 @@ impl Alertmanagers {
             targets: targets.collect(),
             takeover: options.takeover.clone(),
             standby,
-            standby_role: Mutex::default(),
+            standby_senders: Mutex::default(),
         })
     }
 
@@ -121,10 +107,12 @@ impl Alertmanagers {
             while let Some(takeover) = &self.takeover {
                 sleep(STANDBY_INTERVAL).await;
                 let now = clock.now();
-                let Some(role) = self.standby_role.lock().clone() else { continue };
-                let due = self.standby.lock().take_due(*takeover.borrow(), now);
+                let senders = self.standby_senders.lock().clone();
+                let has_sender = |tenant: &Tenant| senders.contains_key(tenant);
+                let due = self.standby.lock().take_due(*takeover.borrow(), now, has_sender);
                 for (notification, has_changed) in due {
-                    self.queue(&role, &notification, has_changed.then_some(now));
+                    let sender = &senders[&notification.tenant];
+                    self.queue(sender, &notification, has_changed.then_some(now));
                 }
             }
         };
@@ -136,32 +124,34 @@ impl Alertmanagers {
         self.targets.iter().flat_map(|target| target.metrics.read(&[&target.config.url])).collect()
     }
 
-    /// Queues notifications. Each replaces one with the same labels that still waits.
-    pub(super) fn notify(&self, role: &Arc<dyn RoleCheck>, notifications: &[Notification]) {
+    /// Queues notifications. Each replaces one with the same labels that still waits. Returns how
+    /// many did not fit into a queue.
+    pub(super) fn notify(&self, sender: &Sender, notifications: &[Notification]) -> usize {
         if self.targets.is_empty() {
-            return;
+            return 0;
         }
-        if self.takeover.is_some() {
-            *self.standby_role.lock() = Some(role.clone());
-            let mut standby = self.standby.lock();
-            for notification in notifications {
-                standby.add(notification.clone());
-            }
-        } else {
-            for notification in notifications {
-                self.queue(role, notification, None);
-            }
+        if self.takeover.is_none() {
+            let queue = |notification| self.queue(sender, notification, None);
+            return notifications.iter().map(queue).filter(|fits| !fits).count();
         }
+        self.standby_senders.lock().insert(sender.lane.tenant.clone(), sender.clone());
+        let mut standby = self.standby.lock();
+        for notification in notifications {
+            standby.add(notification.clone());
+        }
+        0
     }
 
     /// Adds a notification to the queues of its tenant's targets. `changed_at` is the present time
-    /// if the alert has just fired or been resolved. Webhooks get only such notifications.
+    /// if the alert has just fired or been resolved. Webhooks get only such notifications. Returns
+    /// whether it has fitted into all queues.
     fn queue(
         &self,
-        role: &Arc<dyn RoleCheck>,
+        sender: &Sender,
         notification: &Notification,
         changed_at: Option<Timestamp>,
-    ) {
+    ) -> bool {
+        let mut fits = true;
         let (labels, alert) = self.to_json(notification);
         let for_alertmanagers = Arc::from(alert.to_string());
         for target in self.targets.iter().filter(|target| target.takes(&notification.tenant)) {
@@ -171,9 +161,34 @@ impl Alertmanagers {
                 None => continue,
             };
             let queues = target.queues.lock();
-            let full = queues.values().filter(|queue| !queue.push(role, &labels, &encoded));
-            target.metrics.dropped.add(full.count() as u64 + u64::from(queues.is_empty()));
+            target.metrics.dropped.add(queues.is_empty().into());
+            for queue in queues.values() {
+                let is_queued = queue.waiting.lock().push(sender, &labels, &encoded);
+                queue.filled.notify_one();
+                target.metrics.dropped.add((!is_queued).into());
+                fits &= is_queued;
+            }
         }
+        fits
+    }
+
+    /// The URLs of the Alertmanagers that this core has reached with its last request.
+    pub(super) fn reached(&self) -> Vec<String> {
+        let is_reached = |queue: &Arc<Queue>| *queue.is_reached.lock() == Some(true);
+        let reached =
+            self.targets.iter().filter(|target| target.queues.lock().values().any(is_reached));
+        reached.map(|target| target.config.url.clone()).collect()
+    }
+
+    /// The URLs of the Alertmanagers that have no address, or for all of whose addresses alerts
+    /// wait in vain.
+    pub(super) fn unreachable(&self) -> Vec<String> {
+        let is_stuck = |queue: &Arc<Queue>| {
+            *queue.is_reached.lock() == Some(false) && !queue.waiting.lock().is_empty()
+        };
+        let stuck =
+            self.targets.iter().filter(|target| target.queues.lock().values().all(is_stuck));
+        stuck.map(|target| target.config.url.clone()).collect()
     }
 
     /// Returns a sentence with the reason for each Alertmanager whose last request has failed.
@@ -286,20 +301,26 @@ impl Target {
         let mut backoff = Backoff::outgoing();
         loop {
             let is_webhook = self.config.is_webhook;
-            let Some((role, alerts)) = queue.peek(if is_webhook { 1 } else { usize::MAX }) else {
+            let request = queue.waiting.lock().peek(if is_webhook { 1 } else { usize::MAX });
+            let Some(request) = request else {
                 queue.filled.notified().await;
                 continue;
             };
-            let list = alerts.iter().map(|(_, alert)| &**alert).collect::<Vec<_>>().join(",");
+            let list =
+                request.alerts.iter().map(|(.., alert)| &**alert).collect::<Vec<_>>().join(",");
             let body = if is_webhook { list } else { format!("[{list}]") };
-            let held = role.clone();
-            let may_send = Box::pin(async move { held.is_held().await });
+            let roles = request.roles.clone();
+            let may_send = Box::pin(async move {
+                let checks: Vec<_> = roles.iter().map(|role| role.is_held()).collect();
+                !join_all(checks).await.contains(&false)
+            });
             let outcome = self.config.client.post(address, body.into(), may_send).await;
-            // The next evaluator sends these alerts.
-            if role.has_ended() {
-                queue.remove(&alerts);
+            // The next evaluator sends the alerts of a tenant that has moved.
+            if request.roles.iter().any(|role| role.has_ended()) {
                 continue;
             }
+            let is_unavailable = matches!(outcome, Outcome::Unavailable { .. });
+            *queue.is_reached.lock() = Some(!is_unavailable);
             let (counter, failure) = match &outcome {
                 Outcome::Accepted { .. } => (&self.metrics.sent, None),
                 Outcome::Rejected { reason } | Outcome::TooLarge { reason } => {
@@ -313,8 +334,8 @@ impl Target {
                 }
             };
             self.report(failure, Some(address));
-            counter.add(alerts.len() as u64);
-            queue.remove(&alerts);
+            counter.add(request.alerts.len() as u64);
+            queue.waiting.lock().remove(&request);
             backoff.reset();
         }
     }
@@ -335,58 +356,6 @@ impl Target {
             }
             (true, None) => info!(url, address, "an Alertmanager can be reached again"),
             _ => {}
-        }
-    }
-}
-
-type Encoded = (Labels, Arc<str>);
-
-impl Queue {
-    /// Queues an alert, or replaces the waiting one with its labels. Returns false if the queue is
-    /// full.
-    fn push(&self, role: &Arc<dyn RoleCheck>, labels: &Labels, alert: &Arc<str>) -> bool {
-        let mut waiting = self.waiting.lock();
-        if waiting.role.as_ref().is_none_or(|role| role.has_ended()) {
-            *waiting = Waiting { role: Some(role.clone()), ..Waiting::default() };
-        }
-        if waiting.bytes > MAX_QUEUE_BYTES && !waiting.alerts.contains_key(labels) {
-            return false;
-        }
-        waiting.bytes += alert.len();
-        waiting.bytes -=
-            waiting.alerts.insert(labels.clone(), alert.clone()).map_or(0, |earlier| earlier.len());
-        self.filled.notify_one();
-        true
-    }
-
-    /// The alerts of the next request. They stay in the queue until they are removed.
-    fn peek(&self, most: usize) -> Option<(Arc<dyn RoleCheck>, Vec<Encoded>)> {
-        let waiting = self.waiting.lock();
-        if waiting.alerts.is_empty() {
-            return None;
-        }
-        let mut bytes = 0;
-        let alerts = waiting
-            .alerts
-            .iter()
-            .take(most)
-            .take_while(|(_, alert)| {
-                bytes += alert.len();
-                bytes <= REQUEST_BYTES.max(alert.len())
-            })
-            .map(|(labels, alert)| (labels.clone(), alert.clone()));
-        Some((waiting.role.clone()?, alerts.collect()))
-    }
-
-    /// Removes alerts from the queue after their request has ended, unless a newer notification has
-    /// replaced them meanwhile.
-    fn remove(&self, alerts: &[Encoded]) {
-        let mut waiting = self.waiting.lock();
-        for (labels, alert) in alerts {
-            if waiting.alerts.get(labels).is_some_and(|latest| Arc::ptr_eq(latest, alert)) {
-                waiting.alerts.remove(labels);
-                waiting.bytes -= alert.len();
-            }
         }
     }
 }

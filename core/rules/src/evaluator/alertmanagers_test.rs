@@ -14,6 +14,11 @@ use tributary_time::Timestamp;
 
 use super::*;
 use crate::AlertmanagerClient;
+use crate::evaluation::Lane;
+use crate::evaluator::notification_queue::{self, REQUEST_BYTES};
+use crate::evaluator::role::RoleCheck;
+
+const MAX_QUEUE_BYTES: usize = 32 << 20;
 
 /// The time that the server takes to accept a connection.
 const CONNECT_TIME: Duration = Duration::from_millis(10);
@@ -147,8 +152,14 @@ impl Sender {
     }
 
     fn notify(&self, notifications: &[Notification]) {
-        let role: Arc<dyn RoleCheck> = self.role.clone();
-        self.alertmanagers.notify(&role, notifications);
+        for notification in notifications {
+            let sender = notification_queue::Sender {
+                lane: Lane::built_in(&notification.tenant),
+                role: self.role.clone(),
+                max_bytes: MAX_QUEUE_BYTES,
+            };
+            self.alertmanagers.notify(&sender, std::slice::from_ref(notification));
+        }
     }
 
     /// Returns the counters `sent`, `errors` and `dropped` of the first target.
@@ -301,7 +312,20 @@ async fn full_queue_drops_new_alerts_but_takes_changes_of_those_that_wait() {
     assert_eq!(server.take(1), ["a=new b=1 c=1 e=1"]);
     assert_eq!(sender.counters(), [4, 0, 1]);
     let queues = sender.alertmanagers.targets[0].queues.lock();
-    assert!(queues.values().all(|queue| queue.waiting.lock().bytes == 0));
+    assert!(queues.values().all(|queue| queue.waiting.lock().is_empty()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_whose_queue_is_full_delays_no_alert_of_another() {
+    let server = Server::on(&[1]);
+    let sender = Sender::start(&server).await;
+    let text = "x".repeat(REQUEST_BYTES / 4);
+    let noise: Vec<_> = (0..300).map(|number| alert(&format!("a{number}"), &text)).collect();
+    sender.notify(&noise);
+    sender.notify(&[Notification { tenant: Tenant::new("shop").unwrap(), ..alert("page", "1") }]);
+    sleep(MOMENT).await;
+    assert!(server.take(1)[0].contains("page=1"));
+    assert!(sender.counters()[2] > 0, "the noise has fitted");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,96 +1,62 @@
-//! The state that the tasks of one evaluator share.
+//! The state that the tasks of one tenant share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::sync::{Mutex, Notify, mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
-use tributary_model::Tenant;
+use tributary_model::{Limit, Tenant};
 use tributary_query::report::{QueryDescription, Requester, TARGET};
 use tributary_query::source::SourceError;
-use tributary_query::{Engine, POINT_BYTES};
-use tributary_reader::{Freshness, History, QueryOptions, QueryReads, Reader};
-use tributary_time::{Millis, Timestamp};
+use tributary_reader::{Freshness, History, QueryOptions, QueryReads};
+use tributary_time::Timestamp;
 
-use super::alertmanagers::Alertmanagers;
-use super::lost_edges::without_lost_edges;
 use super::metrics::RuleMetrics;
-use super::readiness::{Absent, Delay};
-use super::role::{Deposed, Role};
-use super::time_share::TimeShare;
-use crate::cluster::Rules;
-use crate::cluster::SLO_FILE;
+use super::notification::Notification;
+use super::notification_queue::Sender;
+use super::readiness::Absent;
+use super::resources::Resources;
+use super::role::{Role, RoleCheck};
 use crate::cluster::backfill::Outages;
-use crate::cluster::catalogue::Catalogue;
 use crate::cluster::document::Key;
+use crate::cluster::pauses::Pauses;
 use crate::cluster::scheduled_group::ScheduledGroup;
-use crate::evaluation::{Correction, OwnMemory, Permits, Querier, Results, Stored};
+use crate::cluster::tenant_rules::TenantRules;
+use crate::cluster::{Rules, SLO_FILE};
+use crate::evaluation::{Correction, Lane, Querier, Results, RuleBudget, Stored};
 
-/// For each priority, how long the search for incidents may work on late data before it is
-/// throttled. The first is sized for the last hours of 1,000 services, and the second for the
-/// history of a few.
-const REPLAY_BURSTS: [Duration; 2] = [Duration::from_secs(180), Duration::from_secs(60)];
-/// The least memory that a query may have, in bytes, however small `query.memory` is.
-const MIN_QUERY_BYTES: usize = 16 << 20;
-const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the queries of one timestamp are repeated while a shard cannot be read. An election
 /// takes less.
 const RETRY_TIME: Duration = Duration::from_secs(20);
-/// The interval at which a task checks whether its data has arrived.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long the edges' watermarks are cached, per edge. The time grows with the number of edges,
-/// since so does the cost of reading them.
-const FRESHNESS_LIFETIME_PER_EDGE: Duration = Duration::from_millis(5);
-const MAX_FRESHNESS_LIFETIME: Duration = Duration::from_secs(2);
-/// How long a rule group's results wait to share a Raft entry with those of others (group commit).
-/// This time is multiplied by the number of rule groups beyond `FEW_GROUPS`.
-const LINGER_PER_GROUP: Duration = Duration::from_micros(500);
-const FEW_GROUPS: u32 = 30;
-/// Limits how long results wait to share a Raft entry: at most their rule group's interval divided
-/// by this, and at most [`MAX_LINGER`].
-const INTERVAL_PER_LINGER: u32 = 100;
-const MAX_LINGER: Duration = Duration::from_millis(500);
 
 pub(super) struct Context {
-    pub(super) rules: Arc<Rules>,
+    pub(super) tenant: Tenant,
     pub(super) role: Role,
-    pub(super) alertmanagers: Arc<Alertmanagers>,
+    pub(super) resources: Arc<Resources>,
+    pub(super) rules: Arc<Rules>,
     pub(super) metrics: Arc<RuleMetrics>,
-    pub(super) catalogue: watch::Sender<Arc<Catalogue>>,
-    pub(super) source: Reader,
+    /// The tenant's pauses. When they change, all its tasks start again with a new context.
+    pub(super) pauses: Pauses,
+    /// The tenant's rules as its tasks follow them.
+    pub(super) loaded: watch::Sender<Arc<TenantRules>>,
     pub(super) positions: parking_lot::Mutex<BTreeMap<Key, Position>>,
-    /// A summary of the watermarks, which changes when data has arrived or has become late. Rule
-    /// groups that wait for data subscribe to it.
-    pub(super) arrivals: watch::Sender<Arrivals>,
     /// The outages of edges for which no backfill has been ordered yet, as they are saved. The lock
     /// is held while the saved document is changed.
     pub(super) outages: Mutex<Outages>,
-    /// When this core became the evaluator.
+    /// Signals that a backfill waits.
+    pub(super) backfills: watch::Sender<()>,
+    /// When this core became the tenant's evaluator.
     pub(super) began_at: Timestamp,
-    /// The number of points that one query may have.
-    pub(super) max_points: usize,
-    /// For each priority, the token bucket that limits the time that all tenants together spend on
-    /// searching late data for incidents.
-    pub(super) replays: [TimeShare; 2],
-    memory: OwnMemory,
-    engine: Engine,
-    permits: Arc<Permits>,
-    /// The slots of the searches for incidents. A search makes many reads, so in the slots for
-    /// queries it would delay the rules.
-    searches: Permits,
-    freshness: Mutex<Option<(Instant, Arc<Freshness>)>>,
+    budget: Arc<RuleBudget>,
+    /// Backfills have the same limits once more, so that they cannot make a present rule fail.
+    backfill_budget: Arc<RuleBudget>,
 }
-
-/// Whether all shards can be read, and the distinct watermarks of the edges. Most edges have the
-/// same one, so this changes only a few times in each window.
-type Arrivals = (bool, BTreeSet<(Timestamp, Delay, bool)>);
 
 /// The progress of a rule group.
 pub(super) struct Position {
-    pub(super) scheduled: Arc<ScheduledGroup>,
     /// Wakes the rule group's task when one of its inputs has advanced.
     pub(super) inputs_advanced: Arc<Notify>,
     /// The time up to which the rule group has stored all its results.
@@ -118,44 +84,22 @@ pub(super) struct CorrectionRequest {
 }
 
 impl Context {
-    pub(super) fn new(
-        rules: Arc<Rules>,
-        role: Role,
-        source: Reader,
-        alertmanagers: Arc<Alertmanagers>,
-        metrics: Arc<RuleMetrics>,
-    ) -> Self {
-        let slots = rules.options.slots;
-        let max_samples = rules.options.max_points;
-        let memory = OwnMemory {
-            wrap: rules.options.wrap_query,
-            check: source.memory_check().clone(),
-            // The points are an estimate, without the labels and the buffers that come with them.
-            limit_bytes: max_samples.saturating_mul(2 * POINT_BYTES).max(MIN_QUERY_BYTES),
-        };
+    pub(super) fn new(resources: Arc<Resources>, role: Role) -> Self {
+        let tenant = role.tenant().clone();
+        let rules = resources.rules.clone();
         Context {
-            outages: Mutex::new(rules.outages()),
-            role,
-            alertmanagers,
-            catalogue: watch::Sender::new(rules.catalogue()),
-            source,
+            metrics: resources.metrics.clone(),
+            loaded: watch::Sender::new(Arc::new(TenantRules::none(&tenant))),
+            pauses: rules.catalogue().pauses(&tenant),
             positions: Default::default(),
-            arrivals: watch::Sender::default(),
+            outages: Mutex::new(rules.outages(&tenant)),
+            backfills: watch::Sender::default(),
             began_at: rules.clock.now(),
-            engine: Engine::new(tributary_query::Options {
-                max_samples,
-                memory: memory.check.clone(),
-                timeout: QUERY_TIMEOUT,
-                prometheus_semantics: rules.options.prometheus_semantics,
-                ..Default::default()
-            }),
-            memory,
-            max_points: max_samples,
-            replays: REPLAY_BURSTS.map(TimeShare::new),
-            permits: Arc::new(Permits::new(slots, metrics.queries.clone())),
-            searches: Permits::new(slots.div_ceil(2), metrics.searches.clone()),
-            freshness: Mutex::default(),
-            metrics,
+            budget: Arc::default(),
+            backfill_budget: Arc::default(),
+            tenant,
+            role,
+            resources,
             rules,
         }
     }
@@ -164,76 +108,57 @@ impl Context {
         self.rules.clock.now()
     }
 
-    /// How long the results of a task with this interval wait before they are saved, so that those
-    /// of many rule groups share one Raft entry (group commit).
-    pub(super) fn linger(&self, interval: Millis) -> Duration {
-        let groups = self.positions.lock().len() as u32;
-        let linger = LINGER_PER_GROUP * groups.saturating_sub(FEW_GROUPS);
-        linger.min(interval.to_duration() / INTERVAL_PER_LINGER).min(MAX_LINGER)
+    pub(super) fn tenant_rules(&self) -> Arc<TenantRules> {
+        self.loaded.borrow().clone()
     }
 
-    /// The watermarks of all edges. One reading serves all tasks for a moment, since it may have to
-    /// ask other cores.
-    pub(super) async fn freshness(&self) -> Arc<Freshness> {
-        let mut latest = self.freshness.lock().await;
-        if let Some((read, known)) = latest.clone()
-            && let lifetime = FRESHNESS_LIFETIME_PER_EDGE * known.edges.len() as u32
-            && read.elapsed() < lifetime.clamp(POLL_INTERVAL / 2, MAX_FRESHNESS_LIFETIME)
-        {
-            return known;
+    /// Gives the tasks the tenant's latest rules, and applies its limits. Returns whether the rules
+    /// have changed.
+    pub(super) fn set_rules(&self, rules: Arc<TenantRules>) -> bool {
+        let limits = self.rules.cluster.metadata().tenant_registry.limits(&self.tenant);
+        for budget in [&self.budget, &self.backfill_budget] {
+            budget.set_limits(limits, self.resources.memory.limit_bytes);
         }
-        let read = self.source.freshness().await.unwrap_or_default();
-        let edges = without_lost_edges(&read.edges, &self.rules.cluster.metadata(), self.now());
-        let freshness = Arc::new(Freshness { edges, ..read });
-        *latest = Some((Instant::now(), freshness.clone()));
-        let edges = freshness.edges.iter();
-        let edges =
-            edges.map(|edge| (edge.watermark, Delay::for_edge(edge, &freshness), edge.is_awaited));
-        let arrivals = (freshness.has_all_shards, edges.collect());
-        self.arrivals.send_if_modified(|known| std::mem::replace(known, arrivals) != *known);
-        freshness
+        self.loaded.send_if_modified(|known| !Arc::ptr_eq(&std::mem::replace(known, rules), known))
     }
 
-    /// Reads the watermarks for all rule groups that wait, so that thousands of them need not poll.
-    pub(super) async fn watch_arrivals(self: Arc<Self>) -> Result<(), Deposed> {
-        loop {
-            sleep(POLL_INTERVAL).await;
-            if self.arrivals.receiver_count() > 0 {
-                self.freshness().await;
-            }
-        }
+    /// The watermarks of the edges that can send data of the tenant.
+    pub(super) async fn freshness(&self) -> Freshness {
+        self.resources.freshness().await.for_tenant(&self.tenant)
     }
 
-    /// Begins the reads of one query, which may have [`Context::max_points`].
+    /// Begins the reads of one query.
     pub(super) fn query(&self, options: QueryOptions) -> QueryReads {
-        self.source.query(QueryOptions { max_points: Some(self.max_points), ..options })
+        let max_points = Some(self.rules.options.max_points);
+        self.resources.source.query(QueryOptions { max_points, ..options })
     }
 
-    /// Runs a read of `source` in a query slot, and with the memory limit of a query. `name`
+    /// Runs a read of the shards in a query slot, and with the memory limit of a query. `name`
     /// identifies the read, so that it counts as slow if it was slow the last time.
     pub(super) async fn read<T: Send>(
         &self,
-        tenant: &Tenant,
+        lane: &Lane,
         name: &str,
         read: BoxFuture<'_, Result<T, SourceError>>,
     ) -> Result<T, SourceError> {
-        self.permits.run(tenant, name, self.memory.run(read)).await
+        let Resources { permits, memory, .. } = &*self.resources;
+        permits.run(lane, name, memory.run(read)).await
     }
 
-    /// Runs a read of `source` in a slot for the search for incidents.
-    pub(super) async fn search(
+    /// Runs reads of the shards in a slot for the search for incidents.
+    pub(super) async fn search<T: Send>(
         &self,
-        tenant: &Tenant,
         name: &str,
-        reads: BoxFuture<'_, Result<(), SourceError>>,
-    ) -> Result<(), SourceError> {
-        self.searches.run(tenant, name, self.memory.run(reads)).await
+        reads: BoxFuture<'_, Result<T, SourceError>>,
+    ) -> Result<T, SourceError> {
+        let Resources { searches, memory, .. } = &*self.resources;
+        let lane = Lane::built_in(&self.tenant);
+        searches.run(&lane, name, lane.suspect().run(memory.run(reads))).await
     }
 
-    /// Runs reads of `source` that are no PromQL, and logs them as one query if they are slow.
+    /// Runs reads of the shards that are no PromQL, and logs them as one query if they are slow.
     pub(super) async fn watch<T>(
         &self,
-        tenant: &Tenant,
         origin: &str,
         reads: BoxFuture<'_, Result<T, SourceError>>,
     ) -> Result<T, SourceError> {
@@ -242,10 +167,37 @@ impl Context {
             requester: Requester::Evaluator,
             ..QueryDescription::new(origin, "")
         };
-        let mut watched = self.rules.slow_queries().watch(span, tenant, description);
+        let mut watched = self.rules.slow_queries().watch(span, &self.tenant, description);
         let outcome = reads.instrument(watched.span()).await;
         watched.set_outcome(outcome.as_ref().err().map(|error| error.error_type().as_str()));
         outcome
+    }
+
+    /// Queues notifications of the evaluator itself, such as those of incidents.
+    pub(super) fn notify(&self, notifications: &[Notification]) {
+        self.notify_in(&Lane::built_in(&self.tenant), notifications);
+    }
+
+    /// Queues notifications. Returns how many were dropped because too many of the lane wait.
+    pub(super) fn notify_in(&self, lane: &Lane, notifications: &[Notification]) -> usize {
+        // A local copy needs a sender also for the alerts that an earlier copy has left.
+        if notifications.is_empty() && self.rules.options.takeover.is_none() {
+            return 0;
+        }
+        let limits = self.rules.cluster.metadata().tenant_registry.limits(&self.tenant);
+        let own = limits.alert_bytes.max(Some(Limit::ALERT_BYTES.allowed as u64));
+        let role: Arc<dyn RoleCheck> = Arc::new(self.role.clone());
+        let max_bytes = Limit::ALERT_BYTES.set_to(own).allowed;
+        let sender = Sender { lane: lane.clone(), role, max_bytes };
+        self.resources.alertmanagers.notify(&sender, notifications)
+    }
+
+    pub(super) fn backfill_querier(&self, scheduled: &ScheduledGroup, absent: &Absent) -> Querier {
+        let mut querier = self.querier(scheduled, absent, "backfill".into());
+        if !scheduled.is_built_in() {
+            querier.budget = self.backfill_budget.clone();
+        }
+        querier
     }
 
     /// Creates the querier for a rule group, which does not wait for the `absent` data. `origin`
@@ -261,16 +213,17 @@ impl Context {
             history: if is_slo { History::OnlySpans } else { History::WithOldSeries },
             not_awaited: absent.not_awaited.clone(),
             needs_all_shards: false,
-            max_points: Some(self.max_points),
+            max_points: Some(self.rules.options.max_points),
         };
         Querier {
-            engine: self.engine.clone(),
-            tenant: scheduled.tenant.clone(),
-            stored: Some(Stored { reader: self.source.clone(), options, shared: None }),
+            engine: self.resources.engine.clone(),
+            lane: scheduled.lane(),
+            budget: if scheduled.is_built_in() { Arc::default() } else { self.budget.clone() },
+            stored: Some(Stored::new(self.resources.source.clone(), options)),
             recent: Vec::new(),
             is_in_memory: |_| false,
-            permits: self.permits.clone(),
-            memory: self.memory.clone(),
+            permits: self.resources.permits.clone(),
+            memory: self.resources.memory.clone(),
             retry_until: Instant::now()
                 + if absent.lacks_shards { Duration::ZERO } else { RETRY_TIME },
             slow_queries: self.rules.slow_queries().clone(),

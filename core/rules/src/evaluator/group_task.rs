@@ -12,6 +12,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument, debug_span, error, warn};
 use tributary_metadata::DocumentChanges;
+use tributary_model::{Labels, Tenant};
 use tributary_runtime::MAX_CLOCK_OFFSET;
 use tributary_time::{Millis, Timestamp};
 
@@ -22,11 +23,10 @@ use super::notification::take_due;
 use super::outages;
 use super::pace::Pace;
 use super::readiness::{Absent, PATIENCE, Waiting};
-use super::role::{Deposed, RoleCheck};
+use super::role::Deposed;
 use crate::cluster::SLO_FILE;
 use crate::cluster::backfill::{Backfill, RuleFilter};
-use crate::cluster::catalogue::BUILT_IN;
-use crate::cluster::document::{Kind, pack};
+use crate::cluster::document::pack;
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::evaluation::{Gap, GroupEvaluation, Inputs, MissingData, Results};
 use crate::slo;
@@ -40,6 +40,9 @@ const PASS_TIME: Duration = Duration::from_secs(5);
 /// The largest number of timestamps that are evaluated before their results are stored (one pass).
 /// It limits the memory of their samples.
 const PASS_TIMESTAMPS: usize = 20;
+/// The results of a pass may be so many times as large as those of one timestamp, plus some bytes.
+const PASS_GROWTH: usize = 3;
+const PASS_SPARE_BYTES: usize = 16 << 10;
 /// How far back a rule group catches up. A backfill records what is older, so that alerts catch up
 /// soon.
 const CATCH_UP: Millis = Millis::HOUR;
@@ -77,6 +80,8 @@ pub(super) struct GroupTask {
     /// When the rule group last skipped timestamps because it was too slow.
     skipped_at: Option<Timestamp>,
     lacks_shards: bool,
+    /// The number of the last notifications that did not fit into a queue.
+    dropped: usize,
     /// Whether the last pass has reached the present.
     is_current: bool,
     corrections: mpsc::Sender<CorrectionRequest>,
@@ -94,7 +99,8 @@ impl GroupTask {
         context: Arc<Context>,
         scheduled: Arc<ScheduledGroup>,
     ) -> Result<(), Deposed> {
-        let saved = context.rules.saved_state(&scheduled).inspect_err(|error| {
+        let saved = scheduled.suspect().compute(|| context.rules.saved_state(&scheduled));
+        let saved = saved.inspect_err(|error| {
             let ScheduledGroup { tenant, file, group, .. } = &*scheduled;
             error!(%tenant, file, group = group.name, "{error}");
             *context.metrics.lost_states.lock().entry(tenant.clone()).or_default() = context.now();
@@ -113,6 +119,7 @@ impl GroupTask {
             inputs_advanced: Arc::default(),
             skipped_at: None,
             lacks_shards: false,
+            dropped: 0,
             is_current: false,
             corrections,
             pace: Pace::default(),
@@ -130,16 +137,17 @@ impl GroupTask {
             sleep(REPLICATION_TIME).await;
         }
         task.find_series().await;
-        let mut changes = task.context.catalogue.subscribe();
+        let mut changes = task.context.loaded.subscribe();
         loop {
-            let Some(scheduled) = changes.borrow_and_update().get(&task.scheduled).cloned() else {
+            let Some(scheduled) = changes.borrow_and_update().group(&task.scheduled.key).cloned()
+            else {
                 break;
             };
             if !Arc::ptr_eq(&task.scheduled, &scheduled) {
                 task.scheduled = scheduled;
                 task.publish(task.is_current, |unchanged| unchanged);
             }
-            let arrivals = task.context.arrivals.subscribe();
+            let arrivals = task.context.resources.arrivals.subscribe();
             if let Ok(request) = requested_corrections.try_recv() {
                 task.correct(request).await?;
             }
@@ -184,7 +192,9 @@ impl GroupTask {
             external,
             missing: &missing,
         };
-        self.evaluation.evaluate(&inputs, &mut Results::default()).await;
+        let mut results = Results::default();
+        let evaluation = self.evaluation.evaluate(&inputs, &self.scheduled.stages, &mut results);
+        self.scheduled.suspect().run(Box::pin(evaluation)).await;
         self.evaluation.state = state;
     }
 
@@ -202,7 +212,7 @@ impl GroupTask {
             file,
             group = group.name,
         );
-        self.pass(absent).instrument(span).await?;
+        self.scheduled.suspect().run(Box::pin(self.pass(absent).instrument(span))).await?;
         Ok(true)
     }
 
@@ -222,7 +232,7 @@ impl GroupTask {
             let next = self.ready(self.next_time()).await;
             has_caught_up = next.is_none();
             match next {
-                Some(next) if began.elapsed() < PASS_TIME => absent = next,
+                Some(next) if began.elapsed() < PASS_TIME && self.has_room() => absent = next,
                 _ => break,
             }
         }
@@ -254,6 +264,12 @@ impl GroupTask {
         Ok(())
     }
 
+    /// Whether the results of this pass are small enough for those of another timestamp. Mostly it
+    /// has the same series, and adds little.
+    fn has_room(&self) -> bool {
+        self.results.bytes() <= PASS_GROWTH * self.evaluation.held_bytes() + PASS_SPARE_BYTES
+    }
+
     /// Changes the alerts of a rule that a backfill has evaluated again.
     async fn correct(&mut self, request: CorrectionRequest) -> Result<(), Deposed> {
         let CorrectionRequest { rule, correction, saved } = request;
@@ -280,21 +296,24 @@ impl GroupTask {
     }
 
     fn linger(&self) -> Duration {
-        self.context.linger(self.scheduled.group.interval)
+        self.context.resources.linger(self.scheduled.group.interval)
     }
 
     fn notify(&mut self) {
         if !self.is_current || self.is_silenced_watchdog() {
             return;
         }
-        let cluster = self.context.rules.cluster.metadata();
+        let catalogue = self.context.rules.catalogue();
         let is_tenant = |name: &str| {
-            cluster.tenant_registry.tenants.keys().any(|tenant| tenant.as_str() == name)
+            Tenant::new(name).is_ok_and(|tenant| {
+                tenant.is_system() || (tenant != Tenant::default() && catalogue.has_tenant(&tenant))
+            })
         };
         let now = self.context.now();
         let due = take_due(&self.scheduled, &mut self.evaluation.state, is_tenant, now);
-        let role: Arc<dyn RoleCheck> = Arc::new(self.context.role.clone());
-        self.context.alertmanagers.notify(&role, &due);
+        if !due.is_empty() {
+            self.dropped = self.context.notify_in(&self.scheduled.lane(), &due);
+        }
     }
 
     /// Whether the rule group is lagging only because other rule groups are, for example by their
@@ -331,11 +350,10 @@ impl GroupTask {
     /// Whether this is the rule group of the Watchdog alert while alerting is impaired. Its
     /// notifications then stop, which is how the receiver learns that other alerts may not fire.
     fn is_silenced_watchdog(&self) -> bool {
-        let ScheduledGroup { file, group, .. } = &*self.scheduled;
         let has_error = self.evaluation.state.rules.values().any(|rule| rule.error.is_some());
-        file.starts_with(BUILT_IN)
-            && group.name == WATCHDOG_GROUP
-            && (has_error || self.lacks_shards || self.context.rules.health().is_lagging())
+        self.scheduled.is_built_in()
+            && self.scheduled.group.name == WATCHDOG_GROUP
+            && (has_error || self.lacks_shards || self.context.rules.is_alerting_impaired())
     }
 
     /// The name of the rule group in the log of slow queries.
@@ -360,7 +378,7 @@ impl GroupTask {
         let lacked_shards = self.evaluation.state.lacks_shards_since.is_some();
         let since = if lacked_shards { due_at } else { due_at.max(self.began_at) };
         let scheduled = &*self.scheduled;
-        let freshness = context.freshness().await.for_tenant(&scheduled.tenant);
+        let freshness = context.freshness().await;
         let waiting = Waiting {
             time,
             waited: context.now() - since,
@@ -398,8 +416,8 @@ impl GroupTask {
         if scheduled.file == SLO_FILE {
             let naming = &context.rules.options.naming;
             let windows = slo::shared_windows(&scheduled.tenant, naming, &group.name, time);
-            if let Some((stored, (request, ranges))) = querier.stored.as_mut().zip(windows) {
-                stored.share_ranges(request, ranges);
+            if let Some((stored, (request, ranges))) = querier.stored.as_ref().zip(windows) {
+                stored.shared.share_ranges(request, ranges);
             }
             if are_complete && !has_failed {
                 querier.is_in_memory = slo::is_recorded;
@@ -413,10 +431,18 @@ impl GroupTask {
             rule_missing.holds_alerts = since.is_some_and(|since| since >= time - HOLD);
         }
         let inputs = Inputs { group, time, querier: &querier, external, missing: &missing };
-        self.evaluation.evaluate(&inputs, &mut self.results).await;
+        self.evaluation.evaluate(&inputs, &scheduled.stages, &mut self.results).await;
 
         let state = &mut self.evaluation.state;
         state.lacks_shards_since = since;
+        if self.dropped > 0 {
+            for rule in state.rules.values_mut().filter(|rule| !rule.alerts.is_empty()) {
+                rule.warnings.push(format!(
+                    "{} notifications of this rule group were dropped, because the tenant's queue for an Alertmanager is full: aggregate the alerts, or check why it is slow",
+                    self.dropped
+                ));
+            }
+        }
         let interval = group.interval.to_duration();
         self.pace.note_evaluation(Instant::now(), Duration::from_secs_f32(state.seconds), interval);
         context.metrics.evaluations.add(group.rules.len() as u64);
@@ -456,12 +482,8 @@ impl GroupTask {
     /// Stores the samples of a pass. If the shards do not accept them, alerting continues anyway.
     async fn store(&mut self, first: Timestamp, last: Timestamp) -> Result<(), Deposed> {
         let ScheduledGroup { tenant, file, group, .. } = &*self.scheduled.clone();
-        let stored = self.context.role.store(
-            tenant,
-            self.results.iter(),
-            first - Millis::ONE,
-            self.linger(),
-        );
+        let stored =
+            self.context.role.store(self.results.iter(), first - Millis::ONE, self.linger());
         if let Err(error) = stored.await? {
             if self.evaluation.state.rules.values().all(|rule| rule.error.is_none())
                 && !self.lacks_shards
@@ -571,7 +593,6 @@ impl GroupTask {
         let recent = self.recent.iter().map(|(_, results)| results.clone()).collect();
         let mut positions = self.context.positions.lock();
         let position = Position {
-            scheduled: scheduled.clone(),
             inputs_advanced: self.inputs_advanced.clone(),
             complete_from: complete_from(positions.get(&key).and_then(|own| own.complete_from)),
             until: self.next_time() - Millis::ONE,
@@ -580,31 +601,30 @@ impl GroupTask {
             is_current,
             recent,
         };
-        positions.insert(key.clone(), position);
-        let tenant_positions = positions
-            .range(Kind::Group.key(&scheduled.tenant, "")..)
-            .map(|(_, other)| other)
-            .take_while(|other| other.scheduled.tenant == scheduled.tenant);
-        for other in tenant_positions {
-            if other.scheduled.inputs.contains(&key) {
-                other.inputs_advanced.notify_one();
-            }
+        positions.insert(key, position);
+        for reader in scheduled.readers.iter().filter_map(|reader| positions.get(reader)) {
+            reader.inputs_advanced.notify_one();
         }
     }
 
     /// Ends the series of a rule group that was deleted, and deletes its state. Alertmanagers
-    /// resolve its alerts when they expire.
+    /// resolve its alerts when they expire. A paused rule group keeps its state.
     async fn remove(mut self) -> Result<(), Deposed> {
         let key = self.scheduled.key.clone();
+        if self.context.tenant_rules().is_paused(&key) {
+            return Ok(());
+        }
         let time = self.next_time().min(self.context.now());
         self.context.metrics.groups.lock().remove(&key);
         self.context.positions.lock().remove(&key);
         self.evaluation.remove_rules(|_| true, time, &mut self.results);
         // A rule group that was renamed or moved continues with the same series.
-        let catalogue = self.context.rules.catalogue();
-        let groups = catalogue.groups_of(&self.scheduled.tenant).iter();
-        let rules: Vec<_> = groups.flat_map(|other| &other.group.rules).collect();
-        self.results.retain(|series| !rules.iter().any(|rule| rule.may_write(series)));
+        let loaded = self.context.tenant_rules();
+        self.results.retain(|metric| {
+            let rules = loaded.groups.iter().flat_map(|other| &other.group.rules);
+            let rules: Vec<_> = rules.filter(|rule| rule.metrics().contains(&metric)).collect();
+            move |series: &Labels| !rules.iter().any(|rule| rule.may_write(series))
+        });
         self.store(time, time).await?;
         self.context.role.save([(key, None)].into()).await
     }

@@ -1,7 +1,6 @@
 //! Tells the operator and the tenant when a tenant's rule groups do not keep their intervals. The
 //! evaluator sends that alert itself, since a rule for it could be as late as the others.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use tributary_time::{Millis, Timestamp};
 use super::context::Context;
 use super::metrics::GroupMetrics;
 use super::notification::{Notification, RESEND, VALID, with_tenant};
-use super::role::{Deposed, RoleCheck};
+use super::role::Deposed;
 use crate::cluster::health::MAX_LAG;
 use crate::cluster::scheduled_group::ScheduledGroup;
 
@@ -24,8 +23,6 @@ const PENDING: Millis = Millis::from_mins(2);
 /// How long a rule group counts as lagging after it has skipped timestamps, or two intervals if
 /// they are longer.
 const SKIPPED: Millis = Millis::from_mins(5);
-/// The largest number of tenants with lagging rules that the cluster status names.
-const MAX_NAMED: usize = 5;
 
 /// The state of the alert `TributaryRulesBehind` for a tenant whose rule groups do not keep their
 /// intervals.
@@ -36,38 +33,31 @@ struct Lagging {
 }
 
 pub(super) async fn watch(context: Arc<Context>) -> Result<(), Deposed> {
-    let role: Arc<dyn RoleCheck> = Arc::new(context.role.clone());
-    let mut tenants = BTreeMap::<Tenant, Lagging>::new();
+    let tenant = &context.tenant;
+    let mut lagging: Option<Lagging> = None;
     loop {
         sleep(CHECK_INTERVAL).await;
         let now = context.now();
-        let mut problems = BTreeMap::new();
-        for group in context.metrics.groups.lock().values() {
-            if let Some(problem) = problem(group, now) {
-                problems.entry(group.scheduled.tenant.clone()).or_insert(problem);
+        let problem = context.metrics.find_in_groups(tenant, |group| problem(group, now));
+        let Some(problem) = problem else {
+            context.rules.report.lock().lagging_tenants.remove(tenant);
+            if let Some(ended) = lagging.take().filter(|ended| ended.sent_at.is_some()) {
+                context.notify(&[ended.notification(tenant, now)]);
             }
-        }
-        context.rules.report.lock().lagging_tenants = warnings(&problems);
+            continue;
+        };
+        context.rules.report.lock().lagging_tenants.insert(tenant.clone(), problem.clone());
         // The cluster's own rule groups have the alert `TributaryRuleGroupLagging`.
-        problems.remove(&Tenant::system());
-        let mut due = Vec::new();
-        for (tenant, ended) in tenants.extract_if(.., |tenant, _| !problems.contains_key(tenant)) {
-            if ended.sent_at.is_some() {
-                due.push(ended.notification(&tenant, now));
-            }
+        if tenant.is_system() {
+            continue;
         }
-        for (tenant, problem) in problems {
-            let new = Lagging { since: now, sent_at: None, problem: String::new() };
-            let lagging = tenants.entry(tenant.clone()).or_insert(new);
-            lagging.problem = problem;
-            let due_at =
-                lagging.sent_at.map_or(lagging.since + PENDING, |sent_at| sent_at + RESEND);
-            if now >= due_at {
-                lagging.sent_at = Some(now);
-                due.push(lagging.notification(&tenant, now + VALID));
-            }
+        let new = Lagging { since: now, sent_at: None, problem: String::new() };
+        let lagging = lagging.get_or_insert(new);
+        lagging.problem = problem;
+        if now >= lagging.sent_at.map_or(lagging.since + PENDING, |sent_at| sent_at + RESEND) {
+            lagging.sent_at = Some(now);
+            context.notify(&[lagging.notification(tenant, now + VALID)]);
         }
-        context.alertmanagers.notify(&role, &due);
     }
 }
 
@@ -80,29 +70,13 @@ fn problem(group: &GroupMetrics, now: Timestamp) -> Option<String> {
     if skipped_at.is_some_and(|time| now - time < SKIPPED.max(2 * group.interval)) {
         let interval = group.interval.as_secs();
         return Some(format!(
-            "{} skips evaluations, since it takes {seconds:.0} s and its interval is {interval} s",
+            "{} has recently skipped evaluations: its interval is {interval} s, and its latest evaluation took {seconds:.0} s",
             name()
         ));
     }
     let lag = now - *due_at;
     (inputs.is_empty() && lag > MAX_LAG)
         .then(|| format!("{} is {} s behind", name(), lag.as_secs()))
-}
-
-fn warnings(problems: &BTreeMap<Tenant, String>) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for (tenant, problem) in problems.iter().take(MAX_NAMED) {
-        warnings.push(format!(
-            "alerts of the tenant {tenant} come late: {problem}. 'tributary ctl rule list --tenant {tenant}' shows how long each rule takes"
-        ));
-    }
-    if problems.len() > MAX_NAMED {
-        let more = problems.len() - MAX_NAMED;
-        warnings.push(format!(
-            "alerts of {more} more tenants come late: the evaluator needs more CPUs, or fewer rules"
-        ));
-    }
-    warnings
 }
 
 impl Lagging {

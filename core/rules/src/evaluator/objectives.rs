@@ -29,11 +29,11 @@ enum ThresholdsError {
 pub(super) async fn keep_thresholds(context: Arc<Context>) -> Result<(), Deposed> {
     sleep(FIRST_DERIVATION).await;
     loop {
-        let catalogue = context.rules.catalogue();
-        for tenant in catalogue.tenants() {
-            if let Err(error) = Box::pin(update_thresholds(&context, tenant)).await {
-                warn!(%tenant, %error, "the default thresholds of latency objectives stay as they are");
-            }
+        let tenant = &context.tenant;
+        if context.tenant_rules().has_objectives()
+            && let Err(error) = Box::pin(update_thresholds(&context, tenant)).await
+        {
+            warn!(%tenant, %error, "the default thresholds of latency objectives stay as they are");
         }
         sleep(DERIVE_EVERY).await;
     }
@@ -45,7 +45,9 @@ async fn update_thresholds(context: &Context, tenant: &Tenant) -> Result<(), Thr
     let source = context.query(QueryOptions::only_spans());
     let derived =
         derive_thresholds(&source, tenant, &rules.options.naming, &present, context.now());
-    let derived = context.watch(tenant, "default thresholds of SLOs", Box::pin(derived)).await?;
+    let origin = "default thresholds of SLOs";
+    let derived =
+        context.search(origin, Box::pin(context.watch(origin, Box::pin(derived)))).await?;
     if derived != present {
         rules.save_thresholds(tenant, &derived).await?;
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_model::Labels;
+use tributary_model::{Labels, Tenant};
 use tributary_time::{Millis, Timestamp};
 
 use super::notification::Notification;
@@ -32,18 +32,21 @@ impl Standby {
 
     /// Returns the held-back notifications that the edge has to send because of `takeover`, each
     /// with whether its alert has just begun or ended. An alert that is no longer repeated ends
-    /// when it expires.
+    /// when it expires. Those of a tenant wait until `can_send` accepts it.
     pub(super) fn take_due(
         &mut self,
         takeover: Takeover,
         now: Timestamp,
+        can_send: impl Fn(&Tenant) -> bool,
     ) -> Vec<(Notification, bool)> {
         self.0.retain(|_, known| {
             known.was_firing == Some(true) || known.latest.ends_at > now - REMEMBERED
         });
         let mut due = Vec::new();
         for Known { latest, is_new, was_firing } in self.0.values_mut() {
-            if *was_firing == Some(true) || takeover.includes(latest.starts_at, latest.ends_at) {
+            let is_due =
+                *was_firing == Some(true) || takeover.includes(latest.starts_at, latest.ends_at);
+            if is_due && can_send(&latest.tenant) {
                 let is_firing = latest.ends_at > now;
                 let has_changed = was_firing.replace(is_firing) != Some(is_firing);
                 if std::mem::take(is_new) || has_changed {
@@ -75,7 +78,7 @@ mod tests {
                 });
             }
             let takeover = Takeover { from: at(from_ms), until: at(until_ms) };
-            let due = standby.take_due(takeover, at(now_ms)).into_iter();
+            let due = standby.take_due(takeover, at(now_ms), |_| true).into_iter();
             due.map(|(alert, has_changed)| format!("{} {has_changed}", alert.query))
                 .collect::<Vec<_>>()
         };

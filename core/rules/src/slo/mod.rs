@@ -37,7 +37,7 @@ pub struct Objectives {
 
 /// The objectives of one service. The targets are percentages, and `None` switches an objective
 /// off.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 struct ServiceTargets {
     availability: Option<f64>,
     latency: Option<f64>,
@@ -129,6 +129,18 @@ impl Objectives {
 
     pub(crate) fn with_thresholds(self, thresholds: Thresholds) -> Self {
         Objectives { thresholds, ..self }
+    }
+
+    /// The number of different settings among the services, counted up to `most`. Each has rules of
+    /// its own.
+    pub(crate) fn count_different(&self, most: usize) -> usize {
+        let mut different = vec![&self.usual];
+        for own in self.services.values() {
+            if different.len() < most && !different.contains(&own) {
+                different.push(own);
+            }
+        }
+        different.len()
     }
 
     pub(crate) fn notifies_incidents(&self) -> bool {

@@ -47,13 +47,11 @@ const FUNCTIONS: &[(&str, Function)] = &[
     }),
     ("reReplaceAll", |arguments| {
         let [pattern, replacement, input] = texts("reReplaceAll", arguments)?;
-        // There may be a match at each byte, whose search reads the rest of the text.
-        work::charge((input.len() + 1) * (replacement.len() + input.len() / 16))?;
-        Ok(text(work::regex(pattern, input)?.replace_all(input, replacement)))
+        work::replace_all(pattern, input, replacement).map(text)
     }),
     ("match", |arguments| {
         let [pattern, input] = texts("match", arguments)?;
-        Ok(Value::Bool(work::regex(pattern, input)?.is_match(input)))
+        work::is_match(pattern, input).map(Value::Bool)
     }),
     ("parseDuration", |arguments| {
         let [input] = texts("parseDuration", arguments)?;

@@ -14,9 +14,9 @@ mod work;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, LazyLock};
 
 use gotmpl::Value;
 use gotmpl::parse::Node;
@@ -39,6 +39,14 @@ const NAME: &str = "__alert";
 const MAX_MESSAGE_CHARS: usize = 500;
 /// The limit for the iterations of all loops in one expansion.
 const MAX_ITERATIONS: u64 = 100_000;
+/// The estimated memory of a parsed template, and what each byte of its text adds.
+const PARSED_BYTES: usize = 4 << 10;
+const PARSED_BYTES_PER_BYTE: usize = 32;
+
+/// The template from which all are made, so that they share its table of functions.
+static EMPTY: LazyLock<gotmpl::Template> = LazyLock::new(|| {
+    functions::add_to(gotmpl::Template::new(NAME)).max_range_iters(MAX_ITERATIONS)
+});
 
 pub struct Template {
     text: String,
@@ -87,8 +95,7 @@ impl Template {
         // `else if`.
         let branches = text.matches("else").count();
         Limit::TEMPLATE_BRANCHES.check(branches)?;
-        let template =
-            functions::add_to(gotmpl::Template::new(NAME)).max_range_iters(MAX_ITERATIONS);
+        let template = EMPTY.clone();
         // `gotmpl` accepts a missing `end`. The last action is then inside another one.
         let template = template.parse(&format!("{PRELUDE}{text}{{{{\"\"}}}}"));
         let template = template.map_err(|error| InvalidTemplate::Syntax(describe(&error)))?;
@@ -101,6 +108,15 @@ impl Template {
 
     pub fn text(&self) -> &str {
         &self.text
+    }
+
+    /// About the memory that parsing a text adds to it.
+    pub(crate) fn parsed_bytes(text: &str) -> usize {
+        if text.contains("{{") { PARSED_BYTES + PARSED_BYTES_PER_BYTE * text.len() } else { 0 }
+    }
+
+    pub(crate) fn has_actions(&self) -> bool {
+        self.parsed.is_some()
     }
 
     /// Expands the template for one sample, which is also the answer to each of its queries.
@@ -158,6 +174,11 @@ impl Template {
 }
 
 impl Answers {
+    /// The units of work that the templates have done so far.
+    pub(crate) fn work(&self) -> usize {
+        self.work.load(Relaxed)
+    }
+
     pub(crate) fn insert(&mut self, query: String, answer: Result<Vec<Sample>, ExpansionError>) {
         let sample = |sample: &Sample| {
             let value = Value::Float(sample.value);

@@ -10,6 +10,7 @@ use gotmpl::{Result, Value};
 use regex::Regex;
 use tributary_model::Limit;
 use tributary_query::RegexBudget;
+use tributary_selection::guarded_search;
 
 use super::values::{fail, text};
 
@@ -89,12 +90,48 @@ pub(super) fn format(arguments: &[Value]) -> Result<Value> {
     Ok(format)
 }
 
-/// Compiles a regular expression within the limits of queries. The compilation and a search of
-/// `input` count toward the template's work limit.
-pub(super) fn regex(pattern: &str, input: &str) -> Result<Regex> {
-    let mut budget = RegexBudget::default();
-    let pattern = budget.add_capturing(pattern).map_err(fail)?;
-    // At worst, a search visits the whole automaton for each byte.
-    charge(REGEX_UNITS * (1 + budget.classes) + budget.bytes / 8 * (1 + input.len() / 64))?;
-    Regex::new(&pattern).map_err(fail)
+/// Whether a regular expression matches a part of `input`.
+pub(super) fn is_match(pattern: &str, input: &str) -> Result<bool> {
+    let pattern = Pattern::new(pattern)?;
+    pattern.search(input, || pattern.regex.is_match(input))
+}
+
+/// Replaces all matches of a regular expression. The search for each may read the whole rest of
+/// `input`, so each counts by itself.
+pub(super) fn replace_all(pattern: &str, input: &str, replacement: &str) -> Result<String> {
+    let pattern = Pattern::new(pattern)?;
+    let mut matches = pattern.regex.captures_iter(input);
+    let mut replaced = String::new();
+    let mut end = 0;
+    while let Some(found) = pattern.search(&input[end..], || matches.next())? {
+        let whole = found.get_match();
+        // Each part of the replacement may name the whole match.
+        charge(replacement.len() + replacement.matches('$').count() * whole.len())?;
+        replaced.push_str(&input[end..whole.start()]);
+        found.expand(replacement, &mut replaced);
+        end = whole.end();
+    }
+    Ok(replaced + &input[end..])
+}
+
+/// A regular expression whose compilation and searches count toward the template's work limit.
+struct Pattern {
+    regex: Regex,
+    bytes: usize,
+}
+
+impl Pattern {
+    /// Compiles a regular expression within the limits of queries.
+    fn new(pattern: &str) -> Result<Self> {
+        let mut budget = RegexBudget::default();
+        let pattern = budget.add_capturing(pattern).map_err(fail)?;
+        charge(REGEX_UNITS * (1 + budget.classes) + budget.bytes / 8)?;
+        Ok(Pattern { regex: Regex::new(&pattern).map_err(fail)?, bytes: budget.bytes })
+    }
+
+    /// Runs one search of `input`. At worst, it visits the whole automaton for each byte.
+    fn search<T>(&self, input: &str, search: impl FnOnce() -> T) -> Result<T> {
+        charge(STEP_UNITS + self.bytes * input.len() / 512)?;
+        Ok(guarded_search(self.bytes, input, search))
+    }
 }

@@ -17,7 +17,9 @@ use tributary_time::{Millis, Timestamp};
 use self::failure::TestFailure;
 use crate::definition::{ALERT_NAME, RuleGroup, YamlError, read_yaml};
 use crate::duration::{DurationError, format_duration, parse_duration};
-use crate::evaluation::{GroupEvaluation, Inputs, OwnMemory, Permits, Querier, Results, is_close};
+use crate::evaluation::{
+    GroupEvaluation, Inputs, Lane, OwnMemory, Permits, Querier, Results, is_close,
+};
 use crate::template::External;
 
 #[derive(Default, Deserialize)]
@@ -134,7 +136,8 @@ impl TestFile {
         let subquery_step = interval.to_duration();
         let querier = Querier {
             engine: Engine::new(tributary_query::Options { subquery_step, ..Default::default() }),
-            tenant: Tenant::default(),
+            lane: Lane::built_in(&Tenant::default()),
+            budget: Arc::default(),
             stored: None,
             recent: Vec::new(),
             is_in_memory: |_| true,
@@ -181,7 +184,8 @@ impl Test {
                 let time = start + elapsed - group.query_offset;
                 let inputs =
                     Inputs { group, time, querier, external: &external, missing: &BTreeMap::new() };
-                evaluation.evaluate(&inputs, &mut data).await;
+                let stages: Vec<_> = (0..group.rules.len()).map(|rule| vec![rule]).collect();
+                evaluation.evaluate(&inputs, &stages, &mut data).await;
                 for rule in &group.rules {
                     if let Some(error) =
                         evaluation.state.for_rule(rule).and_then(|state| state.error.as_ref())

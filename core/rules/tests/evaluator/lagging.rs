@@ -24,7 +24,7 @@ async fn slow_rules_are_a_warning_and_an_alert_until_they_keep_up_again() {
     };
     let group = "{ name: g, interval: 10s, rules: [{ record: one, expr: 1 }] }";
     let world = World::with_options(group, options).await;
-    let warnings = || world.core.rules.health().lagging_tenants;
+    let warnings = || world.core.rules.health().warnings;
     world.until(300).await;
     assert_eq!((warnings(), world.pages()), Default::default());
 

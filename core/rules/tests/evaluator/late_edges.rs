@@ -116,7 +116,7 @@ async fn alert_of_a_site_is_held_while_it_is_cut_off() {
         233 firing Failing pay
         510 firing TributarySiteCutOff warning
         1304 resolved TributarySiteCutOff warning
-        1325 resolved Failing pay
+        1324 resolved Failing pay
         1463 resolved Failing mail
     "#]]
     .assert_eq(&story.heals(1600).await);
@@ -129,8 +129,8 @@ async fn failure_during_the_cut_is_notified_once_as_past_and_one_that_lasts_fire
     expect![[r#"
         510 firing TributarySiteCutOff warning
         1304 resolved TributarySiteCutOff warning
-        1325 firing Failing 2024-10-04T00:10:20Z pay
-        1325 firing Failing mail
+        1324 firing Failing 2024-10-04T00:10:20Z pay
+        1324 firing Failing mail
         1563 resolved Failing mail
         1983 resolved Failing 2024-10-04T00:10:20Z pay
     "#]]
@@ -144,7 +144,7 @@ async fn failure_that_spans_two_chunks_of_the_healing_is_notified() {
     expect![[r#"
         510 firing TributarySiteCutOff warning
         1304 resolved TributarySiteCutOff warning
-        1325 firing Failing 2024-10-04T00:16:10Z pay
+        1324 firing Failing 2024-10-04T00:16:10Z pay
     "#]]
     .assert_eq(&story.run(1400).await.pages());
 }

@@ -1,9 +1,11 @@
 //! The evaluator over a real store. The simulator has the changes between several cores.
 
+mod budgets;
 mod incidents;
 mod lagging;
 mod late_edges;
 mod own_alerts;
+mod pauses;
 mod remote_write;
 mod teams;
 mod world;
@@ -358,7 +360,7 @@ async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
         .collect();
     cluster.change(MetadataCommand::PutRuleFiles { files, expected: [].into() }).await.unwrap();
     let errors = world.core.rules.unreadable(&Tenant::default());
-    assert!(errors.iter().any(|error| error.contains("rules.yml cannot be read")), "{errors:?}");
+    assert!(errors.iter().any(|error| error.contains("rules.yml cannot be loaded")), "{errors:?}");
 }
 
 #[tokio::test(start_paused = true)]

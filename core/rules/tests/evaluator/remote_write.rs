@@ -170,7 +170,7 @@ async fn what_a_crashed_server_has_lost_is_sent_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_reads_of_many_targets_share_the_four_slots_of_rules() {
+async fn the_reads_of_a_tenants_targets_share_half_of_the_four_slots() {
     static RUNNING: AtomicUsize = AtomicUsize::new(0);
     static MOST_RUNNING: AtomicUsize = AtomicUsize::new(0);
     let server = Arc::new(Server { is_lenient: true, ..Server::default() });
@@ -192,5 +192,9 @@ async fn the_reads_of_many_targets_share_the_four_slots_of_rules() {
     for end_s in (10..=80).step_by(10) {
         deliver(&mut world, end_s, end_s).await;
     }
-    assert_eq!(MOST_RUNNING.load(Relaxed), 4 + 1, "the search for incidents has its own slot");
+    assert_eq!(
+        MOST_RUNNING.load(Relaxed),
+        2 + 1 + 1,
+        "its rule and its incidents have a slot each"
+    );
 }

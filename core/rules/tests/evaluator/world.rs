@@ -33,7 +33,7 @@ use tributary_rules::{
     AlertmanagerClient, AlertmanagerTarget, Author, FileChange, GroupStatus, Options,
 };
 use tributary_runtime::testing::TokioClock;
-use tributary_runtime::{Cause, Clock, Outcome, Shutdown};
+use tributary_runtime::{Cause, Clock, Crash, Outcome, Shutdown};
 use tributary_time::{Millis, Timestamp};
 
 /// A midnight. Times in the tests are seconds after it.
@@ -199,6 +199,16 @@ impl World {
         let core = start_core(&self.disk, &self.clock, &self.rule_options).await;
         self.core = core.handle().clone();
         self.idle = Some(core);
+    }
+
+    /// Restarts the core as if its process had crashed now, and had noted this suspect.
+    pub(crate) async fn crash(&mut self, suspect: &str) {
+        let crash =
+            Crash { suspect: suspect.into(), cause: "SIGSEGV".into(), at: self.clock.now() };
+        self.rule_options.crash = Some(crash);
+        self.stop_evaluator().await;
+        self.rule_options.crash = None;
+        self.start_evaluator();
     }
 
     pub(crate) async fn until(&self, seconds: i64) {

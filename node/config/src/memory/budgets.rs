@@ -55,8 +55,8 @@ pub struct Budgets {
     /// The memory in use above which requests are rejected.
     pub soft_limit_bytes: usize,
     pub queries_bytes: usize,
-    /// The memory budget of the search for incidents. Only the core that evaluates rules runs that
-    /// search, so it has no share in the pool from which the other budgets come.
+    /// The memory budget of the search for incidents. A core needs it only for the tenants that it
+    /// evaluates, so it has no share in the pool from which the other budgets come.
     pub incidents_bytes: usize,
     /// The budget for the catalogue, which describes all stored data. Nothing can be evicted from
     /// it, so an alert fires above this size.
@@ -174,11 +174,11 @@ impl Budgets {
         self.max_points() / MIN_RULE_SLOTS
     }
 
-    /// The number of queries of rules that run at the same time: one for each thread, as far as the
-    /// memory suffices for all of them.
+    /// The number of queries of rules that run at the same time: two for each thread, since one tenant
+    /// may use only half of them, as far as the memory suffices for all.
     pub fn rule_slots(&self, threads: usize) -> usize {
         let fitting = self.queries_bytes / 2 / POINT_BYTES / self.max_rule_points().max(1);
-        threads.min(fitting).max(MIN_RULE_SLOTS)
+        (2 * threads).min(fitting).max(MIN_RULE_SLOTS)
     }
 }
 

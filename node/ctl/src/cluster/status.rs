@@ -56,7 +56,7 @@ pub(crate) fn print_status(status: &StatusResponse, output: Output) {
     );
     println!("node      {}", name(status, &status.node));
     println!(
-        "rules     evaluated by {}",
+        "rules     evaluated by {} for the tenant default",
         non_empty(&status.evaluator).map_or("no core yet", |node| name(status, node))
     );
     println!("backup    {}", crate::backup::summary(status.backup.as_ref()));

@@ -12,7 +12,7 @@ import pytest
 
 from testing.harness import otlp, tools, write_file
 from testing.harness.alerts import AlertRecorder, rule_group, seconds_of
-from testing.harness.client import http_request
+from testing.harness.client import CALLS, http_request
 from testing.harness.ports import API
 from testing.harness.remote_write import write_samples
 from testing.harness.server import quick
@@ -221,3 +221,34 @@ def test_service_has_an_error_budget_from_its_first_spans_and_slo_apply_changes_
     server.ctl_refusal("slo", "apply", write_file(server.directory, "slos.yml", "availability: 101"))
     assert server.ctl_text("slo", "show") == text
     assert eventually(lambda: budget(50))["remaining"] == 4
+
+
+def test_rule_shows_the_warning_of_its_query_with_its_cost_and_lag(server):
+    def calls(name, minutes_ago):
+        now = time.time_ns()
+        return [otlp.Span("cart", name, now - minutes * 60 * 10**9) for minutes in minutes_ago]
+
+    def warned():
+        [group] = server.api("rules", **{"file[]": "difference.yml"})["data"]["groups"]
+        assert group["rules"][0].get("warnings") and group["rules"][0]["results"] == 1
+        return group
+
+    # One series ends and another begins between the two times that the query compares.
+    otlp.send(server, calls("old", range(150, 240)) + calls("new", range(15)))
+    selector = CALLS + '{service_name="cart"}'
+    difference = {"record": "calls:difference", "expr": f"sum({selector}) - sum({selector} offset 3h)"}
+    plain = {"record": "plain", "expr": "vector(1)"}
+    write_file(server.directory, "difference.yml", {"groups": [rule_group("calls", "1s", difference, plain)]})
+    server.ctl_text("rule", "apply", "difference.yml")
+
+    group = eventually(warned)
+    rule, other = group["rules"]
+    [warning] = [text for text in rule["warnings"] if "use increase(" in text]
+    assert rule["health"] == "ok" and "warnings" not in other and group["lag"] >= 0
+
+    line = f"Warning in the rule group calls of difference.yml: calls:difference: {warning}"
+    assert line in server.ctl_text("rule", "list").splitlines()
+    [listed] = [one for one in server.ctl("rule", "list")["groups"] if one["file"] == "difference.yml"]
+    evaluation = listed["evaluations"][0]
+    assert (evaluation["rule"], evaluation["results"]) == ("calls:difference", 1)
+    assert warning in evaluation["warnings"] and evaluation["seconds"] > 0 and listed["lag_ms"] >= 0

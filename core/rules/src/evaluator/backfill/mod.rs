@@ -10,23 +10,22 @@ mod replay;
 mod rule_fill;
 mod samples;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join_all;
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 use tributary_metadata::MetadataCommand;
 use tributary_model::Tenant;
 use tributary_query::Steps;
+use tributary_runtime::Share;
 use tributary_time::{Millis, Timestamp};
 
 use self::failure::Failure;
 use self::rule_fill::RuleFill;
-use super::context::{Context, POLL_INTERVAL};
+use super::context::Context;
 use super::outages;
+use super::resources::{POLL_INTERVAL, Resources};
 use super::role::Deposed;
 use crate::cluster::backfill::Backfill;
 use crate::cluster::document::{Kind, pack, unpack};
@@ -45,55 +44,46 @@ const SAVE_EVERY: Duration = Duration::from_secs(1);
 /// the cluster it is retried without limit, since no operator would order it again.
 const HEALING_RETRIES: u32 = 120;
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
-/// The number of tenants whose backfills for edge outages run at the same time, so that one long
-/// backfill does not delay all others.
-const CONCURRENT_HEALINGS: usize = 2;
 /// How long a backfill is listed after it was ordered, if it has finished.
 const LISTED: Millis = Millis::from_days(7);
 /// The largest number of errors that a backfill keeps.
 const MAX_ERRORS: usize = 20;
 
-/// Carries out the backfills of one kind: those that operators order, or those that heal outages.
+/// Carries out a tenant's backfills of one kind, one after the other: those that operators order, or
+/// those that heal outages.
 pub(super) async fn run(context: Arc<Context>, kind: Kind) -> Result<(), Deposed> {
-    context.role.fence_shards().await;
-    let busy = Mutex::default();
-    let workers = if kind == Kind::Healing { CONCURRENT_HEALINGS } else { 1 };
-    try_join_all((0..workers).map(|_| work(&context, kind, &busy))).await.map(drop)
-}
-
-/// Carries out one backfill after the other. `busy` has the tenants that any worker is working on.
-async fn work(
-    context: &Context,
-    kind: Kind,
-    busy: &Mutex<BTreeSet<Tenant>>,
-) -> Result<(), Deposed> {
+    let context = &*context;
+    context.role.fence_shards().await?;
+    let mut ordered = context.backfills.subscribe();
     loop {
-        let book = context.rules.cluster.rule_states();
-        let next = kind
-            .all(&book.states)
-            .filter_map(|(tenant, _, order)| Some((tenant, unpack::<Backfill>(order).ok()?)))
-            .filter(|(tenant, order)| {
-                (!order.is_finished || order.ordered_at < context.now() - LISTED)
-                    && !busy.lock().contains(tenant)
-            })
-            .min_by_key(|(_, order)| order.ordered_at);
-        let Some((tenant, order)) = next else {
-            sleep(4 * POLL_INTERVAL).await;
+        let Some(order) = next_order(context, kind) else {
+            let _ = ordered.changed().await;
             continue;
         };
-        busy.lock().insert(tenant.clone());
+        let tenant = context.tenant.clone();
         if order.is_finished {
             context.role.save([(order.key(&tenant), None)].into()).await?;
         } else {
             // The order may have reached this core before the rule file that it names. A barrier is
             // never refused.
             let _ = context.rules.cluster.change_eventually(MetadataCommand::Barrier).await;
-            let task =
-                BackfillTask { context, tenant: tenant.clone(), order, saved: Instant::now() };
-            Box::pin(task.run()).await?;
+            Box::pin(BackfillTask { context, tenant, order, saved: Instant::now() }.run()).await?;
         }
-        busy.lock().remove(&tenant);
     }
+}
+
+/// Whether a tenant has a backfill to carry out, or an old one to delete.
+pub(super) fn has_work(context: &Context) -> bool {
+    [Kind::Backfill, Kind::Healing].into_iter().any(|kind| next_order(context, kind).is_some())
+}
+
+fn next_order(context: &Context, kind: Kind) -> Option<Backfill> {
+    let book = context.rules.cluster.rule_states();
+    let orders = kind.for_tenant(&book.states, &context.tenant);
+    let orders = orders.filter_map(|order| unpack::<Backfill>(order).ok());
+    let due =
+        orders.filter(|order| !order.is_finished || order.ordered_at < context.now() - LISTED);
+    due.min_by_key(|order| order.ordered_at)
 }
 
 struct BackfillTask<'a> {
@@ -107,8 +97,8 @@ struct BackfillTask<'a> {
 impl BackfillTask<'_> {
     async fn run(mut self) -> Result<(), Deposed> {
         let context = self.context;
-        let catalogue = context.rules.catalogue();
-        let groups = catalogue.in_order_of_inputs(&self.tenant);
+        let loaded = context.rules.rules_of(&self.tenant);
+        let groups = loaded.in_order_of_inputs();
         let mut rules = Vec::<(&ScheduledGroup, &Rule)>::new();
         for scheduled in &groups {
             for rule in self.rules_of(scheduled) {
@@ -184,9 +174,15 @@ impl BackfillTask<'_> {
         let mut steps = FIRST_STEPS;
         let mut retries = if self.order.heals() { HEALING_RETRIES } else { 0 };
         while start <= last {
-            let began = Instant::now();
             let chunk = Steps { start, end: last.min(start + (steps - 1) * step), step };
-            match fill.fill(chunk, chunk.end == last).await {
+            let Resources { healing_chunks, backfill_chunks, .. } = &*self.context.resources;
+            let slots = if self.order.heals() { healing_chunks } else { backfill_chunks };
+            let slot = slots.acquire_for(&self.tenant, Share::All, 1).await;
+            let began = Instant::now();
+            let filled =
+                scheduled.suspect().run(Box::pin(fill.fill(chunk, chunk.end == last))).await;
+            drop(slot);
+            match filled {
                 Err(Failure::TooLarge(_)) if steps > 1 => steps /= 2,
                 Err(failure) if self.order.heals() && failure.is_fault_of_cluster() => {
                     sleep(RETRY_BACKOFF).await;
@@ -225,7 +221,7 @@ impl BackfillTask<'_> {
         let group = &scheduled.group;
         let ordered_to = group.timestamp_at(to.min(ordered_at - group.query_offset));
         let mut last = (!self.order.heals()).then_some(ordered_to);
-        while self.context.rules.catalogue().get(scheduled).is_some() {
+        while self.context.rules.rules_of(&self.tenant).group(&scheduled.key).is_some() {
             if let Some(position) = self.context.positions.lock().get(&scheduled.key) {
                 // Later evaluations read inputs that are healed.
                 let last = *last.get_or_insert(position.last_begun);

@@ -12,6 +12,10 @@ use super::samples::Samples;
 use crate::definition::{ALERTS_FOR_STATE, Alerting, Rule};
 use crate::evaluation::{Alert, EvaluationError, Inputs, PresentAlerts, Results, is_stale};
 
+/// The most bytes of past alerts that one chunk reports. Further ones show only in `ALERTS`, since a
+/// rule whose alerts flap can have new ones at each timestamp.
+const MAX_MISSED_BYTES: usize = 16 << 20;
+
 /// The alerts that a backfill carries from one chunk of a rule to the next.
 #[derive(Clone, Default)]
 pub(super) struct Replay {
@@ -55,8 +59,16 @@ impl Replay {
                 .map(|&(labels, value)| Sample::float(labels.clone(), time, value))
                 .collect();
             let inputs = Inputs { time, ..chunk.inputs };
+            let charge = &mut inputs.querier.budget.charge_for_alerts();
             inputs
-                .advance_alerts(chunk.rule, chunk.alerting, &found, alerts, &Results::default())
+                .advance_alerts(
+                    chunk.rule,
+                    chunk.alerting,
+                    &found,
+                    alerts,
+                    charge,
+                    &Results::default(),
+                )
                 .await
         };
         let is_first_chunk = self.alerts.is_none();
@@ -70,6 +82,7 @@ impl Replay {
         };
         let mut samples = Samples::new();
         let mut missed = Vec::new();
+        let mut missed_bytes = 0;
         for time in
             (start.as_ms()..=end.as_ms()).step_by(step.as_ms() as usize).map(Timestamp::from_ms)
         {
@@ -77,7 +90,12 @@ impl Replay {
                 advance(&mut alerts, time).await?;
             }
             let ended = alerts.extract_if(.., |alert| alert.state().is_none());
-            missed.extend(ended.filter(|alert| !self.fired.remove(&alert.labels)));
+            for alert in ended.filter(|alert| !self.fired.remove(&alert.labels)) {
+                missed_bytes += alert.labels.bytes() + alert.annotations.bytes();
+                if missed_bytes <= MAX_MISSED_BYTES {
+                    missed.push(alert);
+                }
+            }
             // What the chunk before has written does not show that an alert fired at its time.
             let is_original = is_first_chunk || time > start;
             for alert in &alerts {

@@ -18,9 +18,10 @@ use crate::cluster::backfill::Backfill;
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::definition::{ALERT_STATE, ALERTS_FOR_STATE, Rule};
 use crate::evaluation::{Correction, Gap, Inputs, Oversized, Points};
-use crate::evaluator::context::{Context, CorrectionRequest, POLL_INTERVAL};
+use crate::evaluator::context::{Context, CorrectionRequest};
 use crate::evaluator::outages;
 use crate::evaluator::readiness::{Absent, Waiting};
+use crate::evaluator::resources::POLL_INTERVAL;
 
 pub(super) struct RuleFill<'a> {
     pub(super) context: &'a Context,
@@ -42,13 +43,13 @@ impl RuleFill<'_> {
         let absent = self.await_data(chunk.end).await?;
         // The timestamp before shows which series end at the first one.
         let steps = Steps { start: chunk.start - chunk.step, ..chunk };
-        let querier = context.querier(scheduled, &absent, "backfill".into());
+        let querier = context.backfill_querier(scheduled, &absent);
         let Value::Matrix(found) = querier.range(&rule.query, steps).await?.value else {
             unreachable!("a range query returns a matrix")
         };
         // A shard may have failed during the query.
         self.await_data(chunk.end).await?;
-        let stored = self.read_stored(steps).await?;
+        let mut stored = self.read_stored(steps).await?;
         let mut replay = self.replay.clone();
         let mut wanted = match &rule.alerting {
             None => samples::recorded(rule, found)?,
@@ -82,7 +83,12 @@ impl RuleFill<'_> {
         };
         for (labels, points) in &mut wanted {
             samples::finish(points, chunk);
-            points.retain(|_, value| self.oversized.admits(labels, value));
+            let computed = points.len();
+            points.retain(|_, value| self.oversized.admits(&querier, labels, value));
+            if points.len() < computed {
+                // What was recorded of a series that exceeds a limit must not count as vanished.
+                stored.remove(labels);
+            }
         }
         let points = wanted.values().map(Points::len).sum();
         self.write(wanted, stored, chunk).await?;
@@ -99,10 +105,10 @@ impl RuleFill<'_> {
         let reads_spans = rules.any(|(other, reads)| other.id == rule.id && *reads);
         let is_fed_by = |edge: &_| outages::feeds(context, edge, scheduled, rule);
         let absent = loop {
-            if context.rules.catalogue().get(scheduled).is_none() {
+            if context.rules.rules_of(&scheduled.tenant).group(&scheduled.key).is_none() {
                 return Err(Failure::GroupDeleted);
             }
-            let freshness = context.freshness().await.for_tenant(&scheduled.tenant);
+            let freshness = context.freshness().await;
             let absent = Absent::at(
                 &Waiting {
                     time,
@@ -147,7 +153,8 @@ impl RuleFill<'_> {
                 end: steps.end,
             };
             let source = context.query(Default::default());
-            let found = context.read(tenant, &rule.name, source.select(&selection)).await;
+            let found =
+                context.read(&self.scheduled.lane(), &rule.name, source.select(&selection)).await;
             for series in found.map_err(Error::from)?.series {
                 let points = series.points().collect();
                 stored.insert(series.labels, points);
@@ -198,8 +205,8 @@ impl RuleFill<'_> {
             position.complete_from = None;
         }
         let range = TimeRange { from: chunk.start - Millis::ONE, to: chunk.end };
-        context.role.delete(tenant, &replaced, range, context.now()).await??;
-        Ok(context.role.store(tenant, wanted.iter(), Timestamp::MIN, Duration::ZERO).await??)
+        context.role.delete(&replaced, range, context.now()).await??;
+        Ok(context.role.store(wanted.iter(), Timestamp::MIN, Duration::ZERO).await??)
     }
 
     fn is_shared(&self, series: &Labels) -> bool {

@@ -19,7 +19,7 @@ pub(super) fn recorded(
     let mut samples = Samples::new();
     for computed in computed {
         let points = computed.stored_points();
-        let labels = rule.recorded(computed.labels);
+        let labels = rule.recorded(&computed.labels);
         let series = samples.entry(labels.clone()).or_default();
         for (time, value) in points {
             if series.insert(time, value).is_some() {

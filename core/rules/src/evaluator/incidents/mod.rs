@@ -6,4 +6,4 @@ mod present;
 mod task;
 
 pub(super) use self::alerts::link_slo_alerts;
-pub(super) use self::task::{IncidentTask, forget_removed_tenants};
+pub(super) use self::task::{IncidentTask, forget_removed_tenant};

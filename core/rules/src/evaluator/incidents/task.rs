@@ -1,7 +1,7 @@
 //! Searches the incidents of one tenant. The present comes first. Late data is examined in between,
 //! with a small share of the evaluator's time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use crate::evaluator::context::Context;
 use crate::evaluator::metrics::ExaminationMetrics;
 use crate::evaluator::notification::VALID;
 use crate::evaluator::readiness::Delay;
-use crate::evaluator::role::{Deposed, RoleCheck};
+use crate::evaluator::role::Deposed;
 use crate::slo::Objectives;
 
 /// The interval at which the search for incidents checks whether the data of an overdue 30-second
@@ -97,13 +97,12 @@ enum Work<'a> {
 
 impl IncidentTask {
     /// Searches the incidents of a tenant until the tenant is removed.
-    pub(in crate::evaluator) async fn run(
-        context: Arc<Context>,
-        tenant: Tenant,
-    ) -> Result<(), Deposed> {
+    pub(in crate::evaluator) async fn run(context: Arc<Context>) -> Result<(), Deposed> {
+        let tenant = context.tenant.clone();
         let rules = &context.rules;
         let saved = rules.progress(&tenant);
-        let watcher = Watcher::new(rules.incidents(&tenant), saved.clone(), context.max_points);
+        let watcher =
+            Watcher::new(rules.incidents(&tenant), saved.clone(), rules.options.max_points);
         let firing = watcher
             .records()
             .filter(|record| record.is_ongoing() && !record.alert_labels.is_empty());
@@ -124,7 +123,7 @@ impl IncidentTask {
             check_at: [Instant::now(); 2],
             unchanged_until: Instant::now(),
         };
-        while task.context.catalogue.borrow().has_tenant(&task.tenant) {
+        while task.context.tenant_rules().has_objectives() {
             let Some(present) = task.present().await else {
                 task.send_alerts();
                 sleep(RETRY_BACKOFF).await;
@@ -155,7 +154,7 @@ impl IncidentTask {
 
     /// The data that can be examined now. `None` while no shard can be read.
     async fn present(&mut self) -> Option<Present> {
-        let freshness = self.context.freshness().await;
+        let freshness = self.context.resources.freshness().await;
         let metadata = self.context.rules.cluster.metadata();
         self.has_all_shards = freshness.has_all_shards;
         let is_read = freshness.has_all_shards || !freshness.edges.is_empty();
@@ -182,7 +181,7 @@ impl IncidentTask {
         });
         let ready = Priority::ALL.into_iter().filter(|priority| self.watcher.can_replay(*priority));
         let replays = ready.map(|priority| {
-            (self.context.replays[priority as usize].free_at(now), Work::Replay(priority))
+            (self.context.resources.replays[priority as usize].free_at(now), Work::Replay(priority))
         });
         checks.chain(replays).collect()
     }
@@ -192,7 +191,9 @@ impl IncidentTask {
     fn pause_after(&mut self, work: Work<'_>, duration: Duration) {
         match work {
             Work::Follow(_) => self.compare_history(),
-            Work::Replay(priority) => self.context.replays[priority as usize].spend(duration),
+            Work::Replay(priority) => {
+                self.context.resources.replays[priority as usize].spend(duration);
+            }
             Work::CheckHistory(priority) => {
                 let (interval, factor) = if self.watcher.is_history_growing(priority) {
                     (GROWING_CHECK_INTERVAL, GROWING_PAUSE_FACTOR)
@@ -214,7 +215,7 @@ impl IncidentTask {
     fn compare_history(&mut self) {
         // A step that lacks some data leaves it to the checks, although it was not late.
         let is_complete = self.has_all_shards && self.error.is_none();
-        let revision = self.context.source.history_revision(&self.tenant);
+        let revision = self.context.resources.source.history_revision(&self.tenant);
         let revision = if is_complete { revision } else { None };
         let now = Instant::now();
         if self.watcher.confirm_history(revision, self.context.now()) {
@@ -260,7 +261,7 @@ impl IncidentTask {
         let (origin, reads): (_, BoxFuture<'_, Result<(), SourceError>>) = match work {
             Work::Follow(present) => ("incidents", Box::pin(watcher.follow(&reader, present))),
             Work::CheckHistory(priority) => {
-                let revision = context.source.history_revision(tenant);
+                let revision = context.resources.source.history_revision(tenant);
                 let check = watcher.check_history(&reader, priority, revision, now);
                 ("late data for incidents", Box::pin(check))
             }
@@ -275,8 +276,7 @@ impl IncidentTask {
             duration = began.elapsed();
             outcome
         });
-        let error =
-            context.search(tenant, origin, timed).await.err().map(|error| error.to_string());
+        let error = context.search(origin, timed).await.err().map(|error| error.to_string());
         if let Some(error) = &error
             && self.error.is_none()
         {
@@ -304,8 +304,8 @@ impl IncidentTask {
     }
 
     async fn save(&mut self) -> Result<(), Deposed> {
-        let lacks_alertmanager =
-            !self.context.alertmanagers.has_any_for(&self.tenant) && self.wants_notifications();
+        let lacks_alertmanager = !self.context.resources.alertmanagers.has_any_for(&self.tenant)
+            && self.wants_notifications();
         let IncidentTask { context, tenant, watcher, .. } = self;
         let mut states = DocumentChanges::new();
         for (id, record) in watcher.take_unsaved() {
@@ -341,7 +341,7 @@ impl IncidentTask {
         }
         // A task that catches up has further work waiting.
         let is_current = context.now() - self.saved.examined_to < 2 * STEP + SETTLE;
-        let linger = if is_current { context.linger(STEP) } else { Duration::ZERO };
+        let linger = if is_current { context.resources.linger(STEP) } else { Duration::ZERO };
         context.role.save_soon(states, linger).await
     }
 
@@ -353,8 +353,8 @@ impl IncidentTask {
     /// Marks the alerts of ongoing incidents as firing, and saves the labels of new ones.
     async fn fire(&mut self) -> Result<(), Deposed> {
         let now = self.context.now();
-        let notifies =
-            self.wants_notifications() && self.context.alertmanagers.has_any_for(&self.tenant);
+        let notifies = self.wants_notifications()
+            && self.context.resources.alertmanagers.has_any_for(&self.tenant);
         let mut new = Vec::new();
         for record in self.watcher.records().filter(|record| record.is_ongoing()) {
             let incident = &record.incident;
@@ -385,30 +385,25 @@ impl IncidentTask {
                 && (!record.is_ongoing() || record.last_seen() > self.shown_after)
         });
         let due: Vec<_> = due.map(|record| notification(record, &self.tenant, url, now)).collect();
-        let role: Arc<dyn RoleCheck> = Arc::new(self.context.role.clone());
-        self.context.alertmanagers.notify(&role, &due);
+        self.context.notify(&due);
     }
 }
 
-/// Deletes the incidents of tenants that no longer exist.
-pub(in crate::evaluator) async fn forget_removed_tenants(
+/// Deletes the incidents of a tenant for as long as it does not exist.
+pub(in crate::evaluator) async fn forget_removed_tenant(
     context: Arc<Context>,
 ) -> Result<(), Deposed> {
-    loop {
-        let catalogue = context.rules.catalogue();
-        let tenants: BTreeSet<_> = catalogue.tenants().collect();
-        let book = context.rules.cluster.rule_states();
-        let removed: DocumentChanges = [Kind::Incident, Kind::Examination]
-            .into_iter()
-            .flat_map(|kind| {
-                let removed =
-                    kind.all(&book.states).filter(|(tenant, ..)| !tenants.contains(tenant));
-                removed.map(move |(tenant, name, _)| (kind.key(&tenant, name), None))
-            })
-            .collect();
-        if !removed.is_empty() {
-            context.role.save(removed).await?;
+    let Context { tenant, rules, role, .. } = &*context;
+    while !context.tenant_rules().has_objectives() {
+        let book = rules.cluster.rule_states();
+        let mut removed = DocumentChanges::new();
+        for kind in [Kind::Incident, Kind::Examination] {
+            let names = kind.named(&book.states, tenant);
+            removed.extend(names.map(|(name, _)| (kind.key(tenant, name), None)));
         }
+        drop(book);
+        role.save(removed).await?;
         sleep(CHECK_INTERVAL).await;
     }
+    Ok(())
 }

@@ -14,7 +14,7 @@ use crate::definition::ALERT_NAME;
 use crate::evaluator::context::Context;
 use crate::evaluator::notification::{Notification, RESEND, VALID, with_tenant};
 use crate::evaluator::readiness::{PATIENCE, late_edges};
-use crate::evaluator::role::{Deposed, RoleCheck};
+use crate::evaluator::role::Deposed;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// The lag of an edge from which on its tenants get the alert `TributarySiteCutOff`. A restart of
@@ -27,10 +27,13 @@ const MAX_NAMES: usize = 50;
 type Sent = BTreeMap<(Tenant, String), (Notification, Timestamp)>;
 
 pub(in crate::evaluator) async fn watch_edges(context: Arc<Context>) -> Result<(), Deposed> {
-    let role: Arc<dyn RoleCheck> = Arc::new(context.role.clone());
     let mut sent = Sent::new();
     loop {
-        sleep(LOOK_EVERY).await;
+        if sent.is_empty() {
+            super::pause(&context, LOOK_EVERY).await;
+        } else {
+            sleep(LOOK_EVERY).await;
+        }
         let freshness = context.freshness().await;
         let now = context.now();
         let mut late: Vec<_> = late_edges(&freshness).cloned().collect();
@@ -39,7 +42,7 @@ pub(in crate::evaluator) async fn watch_edges(context: Arc<Context>) -> Result<(
         if now - context.began_at >= PATIENCE && freshness.has_all_shards {
             late.retain(|edge| (Timestamp::EPOCH..now - CUT_OFF).contains(&edge.watermark));
             let due = take_due(&mut sent, alerts(&context, &late), now);
-            context.alertmanagers.notify(&role, &due);
+            context.notify(&due);
         }
     }
 }
@@ -49,12 +52,13 @@ fn alerts(
     cut_off: &[EdgeWatermark],
 ) -> BTreeMap<(Tenant, String), Notification> {
     let metadata = context.rules.cluster.metadata();
-    let catalogue = context.catalogue.borrow().clone();
+    let tenant = &context.tenant;
+    let has_services = context.tenant_rules().has_objectives();
     let mut sites = BTreeMap::<_, Vec<_>>::new();
     // The tenants of an edge of release 0.1.0 are not known.
     for edge in cut_off.iter().filter(|edge| edge.feed.max_lag.is_some()) {
         let Some(member) = metadata.edges.get(&edge.edge.to_string()) else { continue };
-        for tenant in catalogue.tenants().filter(|tenant| edge.feed.includes(tenant)) {
+        if has_services && edge.feed.includes(tenant) {
             sites.entry((tenant.clone(), member.region.clone())).or_default().push(edge);
         }
     }

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tokio::time::sleep;
 use tracing::info;
-use tributary_metadata::DocumentChanges;
 use tributary_proto::EdgeId;
 use tributary_time::{Millis, Timestamp};
 
 use super::lack::{as_watermarks, feeds};
-use crate::cluster::backfill::{Backfill, OUTAGES, Outages};
+use crate::cluster::backfill::{Backfill, Outages};
 use crate::cluster::document::pack;
-use crate::evaluator::context::{Context, POLL_INTERVAL};
+use crate::cluster::scheduled_group::ScheduledGroup;
+use crate::evaluator::context::Context;
 use crate::evaluator::readiness::late_edges;
+use crate::evaluator::resources::POLL_INTERVAL;
 use crate::evaluator::role::Deposed;
 
 /// How long an edge has to be back before its outage is healed. If it was down, its clients still
@@ -34,7 +34,7 @@ impl Healer {
     pub(in crate::evaluator) async fn run(context: Arc<Context>) -> Result<(), Deposed> {
         let mut healer = Healer::default();
         loop {
-            sleep(4 * POLL_INTERVAL).await;
+            super::pause(&context, 4 * POLL_INTERVAL).await;
             healer.order(&context).await?;
         }
     }
@@ -51,11 +51,10 @@ impl Healer {
         let late = late_edges(&freshness).map(|edge| (edge.edge, edge.watermark)).collect();
         let ordered_at = context.now();
         let metadata = context.rules.cluster.metadata();
-        let catalogue = context.catalogue.borrow().clone();
-        // Each tenant has only one healing at a time.
-        let busy: Vec<_> =
-            catalogue.tenants().filter(|tenant| context.rules.healing(tenant).heals()).collect();
-        let has_to_wait = |edge| busy.iter().any(|tenant| metadata.feed(edge).includes(tenant));
+        let tenant = &context.tenant;
+        // A tenant has only one healing at a time.
+        let is_busy = context.rules.healing(tenant).heals();
+        let has_to_wait = |edge| is_busy && metadata.feed(edge).includes(tenant);
         let mut outages = context.outages.lock().await;
         let mut due = self.take_due(&mut outages, &late, has_to_wait, ordered_at);
         if due.is_empty() {
@@ -63,32 +62,25 @@ impl Healer {
         }
         // The data of an edge that was removed will never come.
         due.retain(|edge, _| metadata.edges.contains_key(&edge.to_string()));
-        let mut orders = BTreeMap::<_, Backfill>::new();
+        let loaded = context.tenant_rules();
+        let mut order = Backfill { to: ordered_at, ordered_at, ..Backfill::default() };
         for edge in as_watermarks(context, &due) {
-            for scheduled in catalogue.groups() {
-                if scheduled.group.rules.iter().any(|rule| feeds(context, &edge, scheduled, rule)) {
-                    orders
-                        .entry(&scheduled.tenant)
-                        .or_default()
-                        .outages
-                        .insert(edge.edge, edge.watermark);
-                }
+            let is_fed = |scheduled: &Arc<ScheduledGroup>| {
+                scheduled.group.rules.iter().any(|rule| feeds(context, &edge, scheduled, rule))
+            };
+            if loaded.groups.iter().any(is_fed) {
+                order.outages.insert(edge.edge, edge.watermark);
+                info!(%tenant, edge = edge.name, "the rules are evaluated again with the late data of an edge");
             }
-            info!(edge = edge.name, "the rules are evaluated again with the late data of an edge");
         }
-        let mut changes = DocumentChanges::new();
-        for (tenant, order) in orders {
-            let from = order.outages.values().copied().fold(ordered_at, Timestamp::min);
+        if let Some(from) = order.outages.values().min() {
             // Older values were recorded from data that has expired.
-            let kept = metadata.tenant_registry.raw_retention(tenant);
-            let from = from
-                .max(ordered_at.saturating_sub(Millis::from_duration(kept)).max(Timestamp::EPOCH));
-            let order = Backfill { from, to: ordered_at, ordered_at, ..order };
-            changes.insert(order.key(tenant), Some(pack(&order)));
+            let kept = Millis::from_duration(metadata.tenant_registry.raw_retention(tenant));
+            let oldest = ordered_at.saturating_sub(kept).max(Timestamp::EPOCH);
+            order.from = (*from).min(ordered_at).max(oldest);
+            context.role.save([(order.key(tenant), Some(pack(&order)))].into()).await?;
         }
-        context.role.save(changes).await?;
-        let left = (!outages.is_empty()).then(|| pack(&*outages));
-        context.role.save([(OUTAGES.into(), left)].into()).await
+        super::save(context, &outages).await
     }
 
     /// Removes the outages whose data has arrived, and returns them. `late` has the watermarks of

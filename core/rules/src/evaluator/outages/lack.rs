@@ -31,16 +31,15 @@ pub(in crate::evaluator) fn missing_data<'a>(
     late: &[EdgeWatermark],
     healing: &Backfill,
 ) -> BTreeMap<u64, MissingData> {
-    let waiting = as_watermarks(context, &context.rules.outages());
+    let waiting = as_watermarks(context, &context.rules.outages(&context.tenant));
     let running = as_watermarks(context, &healing.outages);
-    let catalogue = context.catalogue.borrow().clone();
+    let loaded = context.tenant_rules();
     let mut missing = BTreeMap::new();
     for rule in rules {
         let id = scheduled.id_of(rule);
-        let running = running.iter().filter(|_| {
-            !healing.done.contains(&id)
-                && catalogue.lineages(&scheduled.tenant).input_delay(id).is_some()
-        });
+        let running = running
+            .iter()
+            .filter(|_| !healing.done.contains(&id) && loaded.lineages().input_delay(id).is_some());
         let edges = late.iter().chain(&waiting).chain(running);
         let edges = edges.filter_map(|edge| late_edge(context, edge, scheduled, rule)).collect();
         missing.insert(rule.id, MissingData { edges, holds_alerts: false });
@@ -54,7 +53,7 @@ pub(in crate::evaluator) fn unhealed<'a>(
     context: &Context,
     healing: &'a Backfill,
 ) -> impl Fn(u64) -> Vec<EdgeWatermark> + use<'a> {
-    let waiting = as_watermarks(context, &context.rules.outages());
+    let waiting = as_watermarks(context, &context.rules.outages(&context.tenant));
     let running = as_watermarks(context, &healing.outages);
     move |rule| {
         let running = running.iter().filter(|_| !healing.done.contains(&rule));
@@ -89,8 +88,7 @@ fn late_edge(
     if !edge.feed.includes(&scheduled.tenant) {
         return None;
     }
-    let catalogue = context.catalogue.borrow().clone();
-    let lineages = catalogue.lineages(&scheduled.tenant);
+    let lineages = context.tenant_rules().lineages();
     let fed =
         lineages.fed(scheduled.id_of(rule), &edge.feed, &context.rules.views(&scheduled.tenant));
     let EdgeWatermark { name, watermark, .. } = edge.clone();

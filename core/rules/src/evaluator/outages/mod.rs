@@ -1,7 +1,7 @@
 //! What the evaluator does about late edges (decisions 0110 and 0111).
 //!
 //! ```text
-//! an edge is late ─▶ its outage is saved ─▶ its data arrives ─▶ a backfill for each tenant heals it
+//! an edge is late ─▶ each tenant saves its outage ─▶ its data arrives ─▶ a backfill heals it
 //!                    rules go on without it
 //!                    its tenants get an alert
 //! ```
@@ -12,22 +12,33 @@
 mod cut_off;
 mod healing;
 mod lack;
+mod of_all_tenants;
 
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
 use tributary_reader::EdgeWatermark;
 use tributary_time::{Millis, Timestamp};
 
 pub(super) use self::cut_off::watch_edges;
 pub(super) use self::healing::Healer;
 pub(super) use self::lack::{as_watermarks, feeds, missing_data, unhealed};
+pub(super) use self::of_all_tenants::{divided, joined};
 use super::context::Context;
 use super::role::Deposed;
-use crate::cluster::backfill::OUTAGES;
-use crate::cluster::document::pack;
+use crate::cluster::backfill::Outages;
+use crate::cluster::document::{Kind, pack};
 
 /// How far back the start of an edge's outage is dated at most when it is first noticed. An edge
 /// with an older watermark is new, or was not waited for. Older recorded values must not be
 /// recomputed, since their raw data may have expired.
 const MAX_UNNOTICED: Millis = Millis::from_mins(10);
+/// How often a tenant without outages checks for them, in case it has missed the signal of a short
+/// one.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// The least pause between two checks of one tenant is this time for each tenant of the core, since
+/// all of them check while any edge is late.
+const PAUSE_PER_TENANT: Duration = Duration::from_millis(10);
 
 /// Records an outage for each of the `late` edges, which are late at `time`, and saves the
 /// outages if they have changed.
@@ -36,7 +47,7 @@ pub(super) async fn note(
     late: &[EdgeWatermark],
     time: Timestamp,
 ) -> Result<(), Deposed> {
-    if late.is_empty() {
+    if late.is_empty() || context.tenant_rules().files.is_empty() {
         return Ok(());
     }
     let mut outages = context.outages.lock().await;
@@ -50,7 +61,22 @@ pub(super) async fn note(
         }
     }
     if has_changed {
-        context.role.save([(OUTAGES.into(), Some(pack(&*outages)))].into()).await?;
+        save(context, &outages).await?;
     }
     Ok(())
+}
+
+async fn save(context: &Context, outages: &Outages) -> Result<(), Deposed> {
+    let document = (!outages.is_empty()).then(|| pack(outages));
+    context.role.save([(Kind::Outages.key(&context.tenant, ""), document)].into()).await
+}
+
+/// Waits for the next check of a tenant's outages: for `interval` while it has any, or while an edge
+/// is late.
+async fn pause(context: &Context, interval: Duration) {
+    if context.outages.lock().await.is_empty() {
+        let mut has_late_edges = context.resources.has_late_edges.subscribe();
+        let _ = timeout(IDLE_INTERVAL, has_late_edges.wait_for(|has_late| *has_late)).await;
+    }
+    sleep(interval.max(PAUSE_PER_TENANT * context.metrics.tenants.get() as u32)).await;
 }

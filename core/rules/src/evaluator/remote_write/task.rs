@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
+use tributary_metadata::DocumentChanges;
 use tributary_prometheus::{SeriesPoints, divide_into_requests};
 use tributary_proto::EdgeId;
 use tributary_query::source::{Selection, Series, SeriesSource, SourceError};
@@ -18,6 +19,7 @@ use super::sender::{Known, Sender};
 use crate::cluster::document::{Key, Kind, pack, unpack};
 use crate::cluster::remote_write_target::{RemoteWriteTarget, TargetPosition};
 use crate::definition::Rule;
+use crate::evaluation::Lane;
 use crate::evaluator::context::Context;
 use crate::evaluator::outages;
 use crate::evaluator::readiness::Delay;
@@ -110,17 +112,17 @@ impl TargetTask {
     async fn complete_until(&self) -> Option<(Timestamp, BTreeSet<EdgeId>)> {
         let context = &self.context;
         let target = &self.sender.target;
-        let freshness = context.freshness().await.for_tenant(&target.tenant);
+        let freshness = context.freshness().await;
         if !freshness.has_all_shards {
             self.sender.report_failure("some shards cannot be read");
             return None;
         }
-        let catalogue = context.rules.catalogue();
+        let loaded = context.tenant_rules();
         let now = context.now();
         let healing = context.rules.healing(&target.tenant);
         let unhealed = outages::unhealed(context, &healing);
         let mut limits = Vec::new();
-        for scheduled in catalogue.groups_of(&target.tenant) {
+        for scheduled in &loaded.groups {
             let is_selected =
                 |rule: &&Rule| target.selectors.iter().any(|selector| rule.may_match(selector));
             for rule in scheduled.group.rules.iter().filter(is_selected) {
@@ -216,7 +218,8 @@ impl TargetTask {
         late_edges: &BTreeSet<EdgeId>,
     ) -> Result<Vec<SeriesPoints>, SourceError> {
         let RemoteWriteTarget { tenant, name, .. } = &self.sender.target;
-        self.context.read(tenant, name, Box::pin(self.read_selectors(start, end, late_edges))).await
+        let read = Box::pin(self.read_selectors(start, end, late_edges));
+        self.context.read(&Lane::built_in(tenant), name, read).await
     }
 
     async fn read_selectors(
@@ -225,7 +228,7 @@ impl TargetTask {
         end: Timestamp,
         late_edges: &BTreeSet<EdgeId>,
     ) -> Result<Vec<SeriesPoints>, SourceError> {
-        let limit = self.context.max_points;
+        let limit = self.context.rules.options.max_points;
         let mut points = 0;
         let not_awaited = late_edges.clone();
         let source = self.context.query(QueryOptions { not_awaited, ..QueryOptions::default() });
@@ -310,15 +313,19 @@ impl TargetTask {
 /// the target.
 pub(crate) async fn forget_removed_targets(context: Arc<Context>) -> Result<(), Deposed> {
     loop {
-        let states = context.rules.cluster.rule_states();
+        let tenant = &context.tenant;
         let targets = &context.rules.options.remote_write;
-        let removed = Kind::Target.all(&states.states).filter(|(tenant, name, saved)| {
-            !targets.iter().any(|target| target.tenant == *tenant && target.name == *name)
-                && !unpack::<TargetPosition>(saved)
-                    .is_ok_and(|position| position.sent_until > context.now() - Millis::DAY)
-        });
-        let removed =
-            removed.map(|(tenant, name, _)| (Kind::Target.key(&tenant, name), None)).collect();
+        let mut removed = DocumentChanges::new();
+        for (name, saved) in Kind::Target.named(&context.rules.cluster.rule_states().states, tenant)
+        {
+            let is_recent =
+                |position: TargetPosition| position.sent_until > context.now() - Millis::DAY;
+            if !targets.iter().any(|target| target.tenant == *tenant && target.name == name)
+                && !unpack(saved).is_ok_and(is_recent)
+            {
+                removed.insert(Kind::Target.key(tenant, name), None);
+            }
+        }
         context.role.save(removed).await?;
         sleep(Duration::from_secs(3600)).await;
     }

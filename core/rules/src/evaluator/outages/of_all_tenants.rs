@@ -1,0 +1,42 @@
+//! Release 0.2.0 keeps the outages of all tenants in one document. Until the cluster has format
+//! level 3, either release may be the next evaluator, so both forms are kept.
+
+use std::collections::BTreeSet;
+
+use tributary_metadata::DocumentChanges;
+use tributary_model::Tenant;
+
+use crate::cluster::Rules;
+use crate::cluster::backfill::{OUTAGES, Outages};
+use crate::cluster::document::{Kind, pack, unpack};
+
+/// Returns the changes that give each tenant the outages of the shared document. Its own may be
+/// from before an evaluator of release 0.2.0.
+pub(in crate::evaluator) fn divided(rules: &Rules, tenants: &BTreeSet<Tenant>) -> DocumentChanges {
+    let of_all = rules.outages_of_all();
+    let document = (!of_all.is_empty()).then(|| pack(&of_all));
+    let different = tenants.iter().filter(|tenant| rules.outages(tenant) != of_all);
+    different.map(|tenant| (Kind::Outages.key(tenant, ""), document.clone())).collect()
+}
+
+/// Returns the change that brings the shared document up to date, or that deletes it if it
+/// `is_obsolete`.
+pub(in crate::evaluator) fn joined(rules: &Rules, is_obsolete: bool) -> DocumentChanges {
+    let book = rules.cluster.rule_states();
+    let of_tenants = Kind::Outages.all(&book.states).filter_map(|(.., saved)| unpack(saved).ok());
+    let joined = if is_obsolete { Outages::new() } else { earliest(of_tenants) };
+    if joined == rules.outages_of_all() {
+        return DocumentChanges::new();
+    }
+    [(OUTAGES.into(), (!joined.is_empty()).then(|| pack(&joined)))].into()
+}
+
+/// The earliest start of each edge's outages.
+fn earliest(all: impl IntoIterator<Item = Outages>) -> Outages {
+    let mut earliest = Outages::new();
+    for (edge, from) in all.into_iter().flatten() {
+        let known = earliest.entry(edge).or_insert(from);
+        *known = from.min(*known);
+    }
+    earliest
+}
