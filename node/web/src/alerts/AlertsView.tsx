@@ -1,11 +1,11 @@
 import { useState } from "preact/hooks";
 import { count, number, plural } from "../core/format";
-import type { RuleSummary } from "../core/responses";
-import { incidentHref, queryHref, serviceHref } from "../core/url";
+import { incidentHref, serviceHref } from "../core/url";
 import { headlineOf } from "../incidents/Sentence";
-import { Card, Problem } from "../ui/Card";
+import { Card, Problem, Warnings } from "../ui/Card";
 import { Pager, Search, rowsOfPage, searchText } from "../ui/list";
 import { AlertList } from "./AlertList";
+import { Rules } from "./Rules";
 import { type Alert, incidentOf, useAlerts } from "./alerts";
 import { BudgetMeter, budgetPeriod, goalOf, shareLeft, useBudgets } from "./budgets";
 
@@ -16,10 +16,11 @@ export function AlertsView() {
   return (
     <>
       <Problem error={error} />
+      <Warnings texts={data?.warnings} />
       {data && <Alerts title="Firing" alerts={data.firing} />}
       {data && data.pending.length > 0 && <Alerts title="Pending" alerts={data.pending} />}
       <Budgets />
-      {data && <Rules rules={data.rules} failed={data.failed} />}
+      <Rules />
     </>
   );
 }
@@ -111,29 +112,6 @@ function Budgets() {
       {data?.infos.map((info) => (
         <p class="note">{info}</p>
       ))}
-    </Card>
-  );
-}
-
-function Rules({ rules, failed }: { rules: RuleSummary[]; failed: RuleSummary[] }) {
-  const link = (rule: RuleSummary) => <a href={queryHref(rule.query)}>{rule.name}</a>;
-  return (
-    <Card title="Rules">
-      {failed.map((rule) => (
-        <p class="message bad">
-          {link(rule)} cannot be evaluated: {rule.lastError}
-        </p>
-      ))}
-      <details>
-        <summary>{plural(rules.length, "alerting rule")}</summary>
-        <ul class="rows rules">
-          {rules.map((rule) => (
-            <li>
-              {link(rule)} <code class="muted clip">{rule.query}</code>
-            </li>
-          ))}
-        </ul>
-      </details>
     </Card>
   );
 }

@@ -14,7 +14,7 @@ const BUDGET_BURN = "ErrorBudgetBurn";
 
 export function useAlerts() {
   return useLoad("alerts", async (signal) => {
-    const { data } = await api<RuleGroupList>("rules", { type: "alert" }, { signal });
+    const { data, warnings } = await api<RuleGroupList>("rules", { type: "alert" }, { signal });
     const rules = data.groups
       .flatMap((group) => group.rules)
       .filter((rule) => rule.type === "alerting")
@@ -24,10 +24,11 @@ export function useAlerts() {
       (a, b) => Number(isCritical(b)) - Number(isCritical(a)) || Date.parse(b.activeAt) - Date.parse(a.activeAt),
     );
     return {
-      rules,
       firing: oncePerBudget(alerts.filter((alert) => alert.state === "firing")),
       pending: oncePerBudget(alerts.filter((alert) => alert.state === "pending")),
       failed: rules.filter((rule) => rule.health === "err"),
+      /** Why some rules are not evaluated at all, such as a pause. */
+      warnings,
     };
   });
 }

@@ -229,9 +229,9 @@ export type AlertSummary = { labels: Labels, annotations: Labels, state: "firing
 
 export type RuleGroupList = { groups: Array<RuleGroupSummary>, groupNextToken?: string, };
 
-export type RuleGroupSummary = { name: string, file: string, rules: Array<RuleSummary>, interval: number, limit: number, evaluationTime: number, lastEvaluation: string, };
+export type RuleGroupSummary = { name: string, file: string, rules: Array<RuleSummary>, interval: number, limit: number, evaluationTime: number, lastEvaluation: string, lag?: number, };
 
-export type RuleSummary = { name: string, query: string, labels: { [key in string]: string }, health: string, evaluationTime: number, lastEvaluation: string, lastError?: string, lateEdges?: Array<string>, } & ({ "type": "recording" } | { "type": "alerting", state: string, duration: number, keepFiringFor: number, annotations: { [key in string]: string },
+export type RuleSummary = { name: string, query: string, labels: { [key in string]: string }, health: string, evaluationTime: number, lastEvaluation: string, lastError?: string, lateEdges?: Array<string>, warnings?: Array<string>, results: number, } & ({ "type": "recording" } | { "type": "alerting", state: string, duration: number, keepFiringFor: number, annotations: { [key in string]: string },
 /**
  * The alerts, unless the request has `exclude_alerts`.
  */

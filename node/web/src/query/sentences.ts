@@ -61,6 +61,7 @@ export function readSentences({ source, counts, otherCores }: ReadReport): strin
     source &&
       `It was answered from ${source}${counts.labelSets ? `, of which ${count(counts.labelSets)} matched` : ""}.`,
     `It read ${amount(counts)}${decoded.length ? `, and decoded ${list(decoded)}` : ""}.`,
+    !source && !decoded.length && "Either nothing matched, or another scan has read the same data.",
     ...otherCores.map((of) => `Core ${of.core} read ${plural(of.rows, "row")} of them in ${seconds(of.seconds)}.`),
   ].filter((sentence): sentence is string => Boolean(sentence));
 }
