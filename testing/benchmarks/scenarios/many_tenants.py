@@ -1,18 +1,24 @@
-"""Three cores with 1,000 tenants, of which 250 send spans.
+"""Three or more cores with 1,000 tenants, of which 250 send spans.
 
-The active tenants share 500 services with 60 operations each, and 1,000 spans a second. They get two hours of history,
-and then the present. The exit code is 1 if a rule group skips an evaluation or lags, or if a total is wrong.
+The active tenants share 500 services with 60 operations each, and 1,000 spans a second. Each has a recording rule and
+an alert that always fires. They get two hours of history, and then the present. At last each core is killed in turn.
+
+The exit code is 1 if a rule group skips an evaluation or lags, if a core evaluates too many of the active tenants, if
+an alert resolves, or if a total is wrong.
 """
 
 import random
 import re
+import threading
 import time
 
 from testing.benchmarks.common import print_head, print_row
 from testing.benchmarks.verdicts import Verdicts
-from testing.harness import traffic
+from testing.harness import traffic, write_file
+from testing.harness.alerts import AlertRecorder, rule_group, seconds_of
 from testing.harness.client import CALLS, total
 from testing.harness.cluster import Cluster
+from testing.harness.waiting import eventually
 
 BUILDS = ["optimised"]
 SERVICES, OPERATIONS, SPANS_PER_SECOND = 500, 60, 1000
@@ -20,13 +26,23 @@ WINDOW = 10  # seconds
 SETTLE_SECONDS = 120
 # A rule group waits for its window of spans, and each has an interval of at least this many seconds.
 MAX_LAG_SECONDS = 60
+MAX_SHARE, MAX_FAILOVER_SECONDS = 1.4, 30
+INTERVAL = 15  # seconds
+RULES = rule_group(
+    "own",
+    f"{INTERVAL}s",
+    {"record": "service:requests:rate5m", "expr": f"sum by (service_name) (rate({CALLS}[5m]))"},
+    {"alert": "HasRequests", "expr": "sum(service:requests:rate5m) > 0"},
+)
 
 
 def add_arguments(parser):
+    parser.add_argument("--cores", type=int, default=3)
     parser.add_argument("--tenants", type=int, default=1000)
     parser.add_argument("--active", type=int, default=250)
     parser.add_argument("--hours", type=float, default=2, help="of history")
     parser.add_argument("--minutes", type=float, default=10, help="of measurement")
+    parser.add_argument("--kills", type=int, help="the number of cores that are killed; by default all")
 
 
 class Traffic:
@@ -38,6 +54,7 @@ class Traffic:
         self.services = [(traffic.resource(f"service-{n}"), names[n % len(names)]) for n in range(SERVICES)]
         durations = [int(15e6 * 20 ** self.rng.random()) for _ in range(OPERATIONS)]
         self.templates = [traffic.template(f"GET /{n}", ns, False, kind=2) for n, ns in enumerate(durations)]
+        self.has_ended = threading.Event()
         self.mix = traffic.Mix([SPANS_PER_SECOND * WINDOW / SERVICES / OPERATIONS] * OPERATIONS)
 
     def send(self, seconds):
@@ -48,52 +65,88 @@ class Traffic:
         for sender in self.senders.values():
             sender.flush()
 
-    def keep_pace(self, first, seconds):
-        """Sends each window when its time has come, and yields after each."""
-        for second in range(first, first + int(seconds), WINDOW):
-            time.sleep(max(0, second - time.time()))
+    def keep_pace(self, second):
+        """Sends each window from this one on when its time has come, until `has_ended` is set."""
+        while not self.has_ended.wait(max(0, second - time.time())):
             self.send([second])
-            yield
+            second += WINDOW
 
 
 def of_tenant(node, name):
     return node.with_headers({"X-Scope-OrgID": name}, None)
 
 
+def active_tenants(core):
+    """The number of active tenants that a core evaluates."""
+    return len(re.findall(r'^tributary_rule_group_lag_seconds.*file="own.yml"', core.self_metrics(), re.M))
+
+
+def seconds_late_after_kill(cluster, core, names):
+    """Kills a core, and returns how late the latest of the tenants' next evaluations was."""
+    core.kill()
+    due = time.time() // INTERVAL * INTERVAL + INTERVAL
+    survivor = cluster.running()[0]
+
+    def has_evaluated(name):
+        [group] = of_tenant(survivor, name).api("rules", **{"file[]": "own.yml"})["data"]["groups"]
+        return seconds_of(group["lastEvaluation"]) >= due
+
+    for name in names:
+        eventually(lambda name=name: has_evaluated(name), 300)
+    return time.time() - due
+
+
+def interruptions(recorder):
+    """How often an Alertmanager would have resolved an alert, because it was told to or the alert had expired."""
+    count, ends = 0, {}
+    for alert in recorder.named("HasRequests"):
+        tenant, end = alert["labels"]["tenant"], seconds_of(alert["endsAt"])
+        count += min(end, ends.get(tenant, end)) <= alert["at"]
+        ends[tenant] = end
+    return count + sum(end <= time.time() for end in ends.values())
+
+
 def main(options, directory, running):
-    cluster = running.enter_context(Cluster(directory, "abc", patience=300, memory="4GiB"))
+    recorder = running.enter_context(AlertRecorder())
+    zones = ("abc" * options.cores)[: options.cores]
+    rules = {"alertmanagers": [{"url": recorder.url}]}
+    cluster = running.enter_context(Cluster(directory, zones, patience=300, memory="4GiB", rules=rules))
     edge = cluster.add_edge("eu")
     cluster.start()
     cluster.settle()
     names = [f"team-{number}" for number in range(options.tenants)]
+    active = names[: options.active]
     for name in names:
         cluster.apply_tenant(name)
+    write_file(cluster.cores[0].directory, "own.yml", {"groups": [RULES]})
+    for name in active:
+        cluster.cores[0].ctl("rule", "apply", "own.yml", "--tenant", name)
     cluster.await_tenant_registry()
 
-    spans = Traffic(edge, names[: options.active])
+    spans = Traffic(edge, active)
     now = int(time.time()) // WINDOW * WINDOW + WINDOW // 2
     for start in range(now - int(options.hours * traffic.HOUR), now, 10 * traffic.MINUTE):
         spans.send(range(start, min(start + 10 * traffic.MINUTE, now), WINDOW))
-    settled = now + (int(time.time()) - now + SETTLE_SECONDS) // WINDOW * WINDOW
-    list(spans.keep_pace(now, settled - now))
-
-    def skipped():
-        return sum(core.counters("^tributary_rule_group_iterations_missed_total") for core in cluster.cores)
-
-    def lag():
-        texts = "".join(core.self_metrics() for core in cluster.cores)
-        return max(map(float, re.findall(r"^tributary_rule_group_lag_seconds.* (\S+)$", texts, re.M)))
-
-    nodes = [*cluster.cores, edge]
-    skipped_before, began, cpu_before = skipped(), time.time(), [node.cpu_seconds() for node in nodes]
-    lags = [lag() for _ in spans.keep_pace(settled, 60 * options.minutes)]
-    print_head("node", "CPU, % of a core", "peak memory, MiB")
-    for node, before in zip(nodes, cpu_before):
-        print_row(node.name, 100 * (node.cpu_seconds() - before) / (time.time() - began), node.memory_mib("VmHWM"))
+    sending = threading.Thread(target=spans.keep_pace, args=(now,), daemon=True)
+    sending.start()
+    time.sleep(SETTLE_SECONDS)
 
     verdicts = Verdicts()
-    verdicts.add_limit("skipped evaluations", skipped() - skipped_before, 0, "")
-    verdicts.add_limit("the greatest lag of a rule group", max(lags), MAX_LAG_SECONDS, "s")
+    measure(cluster, edge, 60 * options.minutes, verdicts)
+    most = max(map(active_tenants, cluster.cores))
+    verdicts.add_limit("the most active tenants on one core", most, MAX_SHARE * len(active) / options.cores, "")
+    for core in cluster.cores[: options.kills]:
+        late = seconds_late_after_kill(cluster, core, active)
+        verdicts.add_limit(f"the latest evaluation after a kill of {core.name}", late, MAX_FAILOVER_SECONDS, "s")
+        cluster.start(core)
+        cluster.settle()
+        eventually(lambda core=core: active_tenants(core), 300, every=2)
+    verdicts.add_limit("alerts that have resolved", interruptions(recorder), 0, "")
+    paged = {alert["labels"]["tenant"] for alert in recorder.named("HasRequests")}
+    verdicts.add_limit("active tenants without an alert", len(active) - len(paged), 0, "")
+
+    spans.has_ended.set()
+    sending.join()
     time.sleep(2 * WINDOW)
     query = f"sum(increase({CALLS}[{int(options.hours) + 2}h]))"
     wrong = sum(
@@ -102,3 +155,25 @@ def main(options, directory, running):
     )
     verdicts.add_limit("tenants with a wrong total", wrong, 0, "")
     return 0 if verdicts.print() else 1
+
+
+def measure(cluster, edge, seconds, verdicts):
+    """Prints what each node uses while no core fails, and checks that the rules keep up."""
+
+    def skipped():
+        return sum(core.counters("^tributary_rule_group_iterations_missed_total") for core in cluster.cores)
+
+    def lag():
+        time.sleep(WINDOW)
+        texts = "".join(core.self_metrics() for core in cluster.cores)
+        return max(map(float, re.findall(r"^tributary_rule_group_lag_seconds.* (\S+)$", texts, re.M)))
+
+    nodes = [*cluster.cores, edge]
+    skipped_before, began, cpu_before = skipped(), time.time(), [node.cpu_seconds() for node in nodes]
+    lags = [lag() for _ in range(int(seconds / WINDOW))]
+    print_head("node", "active tenants", "CPU, % of a core", "peak memory, MiB")
+    for node, before in zip(nodes, cpu_before):
+        cpu = 100 * (node.cpu_seconds() - before) / (time.time() - began)
+        print_row(node.name, active_tenants(node), cpu, node.memory_mib("VmHWM"))
+    verdicts.add_limit("skipped evaluations", skipped() - skipped_before, 0, "")
+    verdicts.add_limit("the greatest lag of a rule group", max(lags), MAX_LAG_SECONDS, "s")
