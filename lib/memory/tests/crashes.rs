@@ -49,7 +49,7 @@ fn only_crashes_that_a_suspect_causes_are_noted() {
 fn crash(case: &str, file: &Path) {
     note_crashes(file, MEMORY_BYTES).unwrap();
     let allocate = |bytes| black_box(vec![1u8; bytes]);
-    let of_other_work = (case == "out of memory from other work").then(|| allocate(MEMORY_BYTES));
+    let other_work = (case == "out of memory from other work").then(|| allocate(MEMORY_BYTES));
     Suspect::named("shop rules".into()).compute(|| match case {
         "stack overflow" => drop(recurse(0)),
         "abort" => std::process::abort(),
@@ -69,7 +69,7 @@ fn crash(case: &str, file: &Path) {
             receive("KILL");
         }
     });
-    drop(of_other_work);
+    drop(other_work);
 }
 
 fn recurse(depth: u64) -> Vec<u64> {

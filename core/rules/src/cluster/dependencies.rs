@@ -61,14 +61,14 @@ impl<'a> Writers<'a> {
         let Some(metric) = equal.clone().find(|matcher| matcher.name() == METRIC_NAME) else {
             return &self.all;
         };
-        let Some(of_metric) = self.by_metric.get(metric.value()) else { return &[] };
+        let Some(metric_writers) = self.by_metric.get(metric.value()) else { return &[] };
         let narrowed = equal.filter_map(|matcher| {
             let known = self.by_label.get(&(metric.value(), matcher.name()))?;
             // A rule that does not set the label may write any value of it.
             let with_value = known.by_value.get(matcher.value()).map_or(&[][..], Vec::as_slice);
-            (known.count == of_metric.len()).then_some(with_value)
+            (known.count == metric_writers.len()).then_some(with_value)
         });
-        narrowed.min_by_key(|rules| rules.len()).unwrap_or(of_metric)
+        narrowed.min_by_key(|rules| rules.len()).unwrap_or(metric_writers)
     }
 }
 
@@ -167,11 +167,11 @@ fn stages(rules: &[Rule], readers_of: impl Fn(usize) -> Vec<usize>) -> Vec<Vec<u
         }
         let readers = readers_of(index);
         let (earlier, later) = readers.split_at(readers.partition_point(|reader| *reader <= index));
-        let of_name = stage_by_name.entry(&rule.name).or_default();
-        let of_readers = earlier.iter().map(|reader| stage_of[*reader]).max().unwrap_or(0);
-        let stage = stage_of[index].max(of_readers).max(*of_name).max(first_allowed);
+        let name_stage = stage_by_name.entry(&rule.name).or_default();
+        let reader_stage = earlier.iter().map(|reader| stage_of[*reader]).max().unwrap_or(0);
+        let stage = stage_of[index].max(reader_stage).max(*name_stage).max(first_allowed);
         stage_of[index] = stage;
-        *of_name = stage;
+        *name_stage = stage;
         for reader in later {
             stage_of[*reader] = stage_of[*reader].max(stage + 1);
         }

@@ -80,7 +80,7 @@ pub(super) async fn write(resources: &Resources) {
             is_lagging: rules.health().is_lagging(),
             unreachable_alertmanagers: alertmanagers.unreachable(),
         };
-        let mut states = of_former_cores(cluster);
+        let mut states = obsolete_reports(cluster);
         states.insert(report_key(cluster.id()), Some(pack(&report)));
         let change = RuleChange::PutStates { evaluator: None, states };
         let is_saved = cluster.change_rule_states(&change).await.is_ok();
@@ -105,7 +105,7 @@ fn needs_reports(cluster: &Cluster) -> bool {
 }
 
 /// Returns the deletions of the reports whose cores have left. Only the leader makes them.
-fn of_former_cores(cluster: &Cluster) -> DocumentChanges {
+fn obsolete_reports(cluster: &Cluster) -> DocumentChanges {
     if !cluster.leads_rule_states() {
         return DocumentChanges::new();
     }

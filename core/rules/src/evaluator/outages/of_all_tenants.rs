@@ -13,9 +13,9 @@ use crate::cluster::document::{Kind, pack, unpack};
 /// Returns the changes that give each tenant the outages of the shared document. Its own may be
 /// from before an evaluator of release 0.2.0.
 pub(in crate::evaluator) fn divided(rules: &Rules, tenants: &BTreeSet<Tenant>) -> DocumentChanges {
-    let of_all = rules.outages_of_all();
-    let document = (!of_all.is_empty()).then(|| pack(&of_all));
-    let different = tenants.iter().filter(|tenant| rules.outages(tenant) != of_all);
+    let shared = rules.outages_of_all();
+    let document = (!shared.is_empty()).then(|| pack(&shared));
+    let different = tenants.iter().filter(|tenant| rules.outages(tenant) != shared);
     different.map(|tenant| (Kind::Outages.key(tenant, ""), document.clone())).collect()
 }
 
@@ -23,8 +23,8 @@ pub(in crate::evaluator) fn divided(rules: &Rules, tenants: &BTreeSet<Tenant>) -
 /// `is_obsolete`.
 pub(in crate::evaluator) fn joined(rules: &Rules, is_obsolete: bool) -> DocumentChanges {
     let book = rules.cluster.rule_states();
-    let of_tenants = Kind::Outages.all(&book.states).filter_map(|(.., saved)| unpack(saved).ok());
-    let joined = if is_obsolete { Outages::new() } else { earliest(of_tenants) };
+    let by_tenant = Kind::Outages.all(&book.states).filter_map(|(.., saved)| unpack(saved).ok());
+    let joined = if is_obsolete { Outages::new() } else { earliest(by_tenant) };
     if joined == rules.outages_of_all() {
         return DocumentChanges::new();
     }
