@@ -31,11 +31,15 @@ pub enum ShardCommand {
     FromEvaluator { epoch: u64, write: RuleWrite },
 }
 
-/// A write from the rule evaluator. Both kinds are idempotent.
+/// A write from the rule evaluator. All kinds are idempotent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuleWrite {
     /// The samples that rules have recorded, as an encoded `DeltaSet` without deltas.
     Samples(Bytes),
+    /// Samples in the same encoding that replace the stored ones of their times. They need format
+    /// level 3.
+    Corrections(Bytes),
+    /// Deletes the samples that a backfill replaces, below format level 3.
     Delete(DeleteCommand),
 }
 

@@ -60,6 +60,8 @@ impl Levels {
     /// From this level on, each core evaluates the rules of some tenants, and an operator can raise
     /// the budgets of a tenant's rules (decisions 0137 and 0138).
     pub const SHARED_EVALUATION: u32 = 3;
+    /// From this level on, a backfill replaces recorded samples without a delete (decision 0141).
+    pub const CORRECTIONS: u32 = 3;
 
     /// The level at which an edge with these levels and a cluster of `level` talk to each other.
     pub fn edge_level_in(self, level: u32) -> u32 {

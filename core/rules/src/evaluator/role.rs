@@ -11,7 +11,8 @@ use futures::future::join_all;
 use thiserror::Error;
 use tributary_metadata::{DocumentChanges, Evaluator, RuleStates};
 use tributary_model::{
-    DeltaSet, Labels, Limit, LimitExceeded, Point, RequestSamplesBuilder, SeriesId, Tenant,
+    DeltaSet, Labels, Limit, LimitExceeded, Point, RequestSamples, RequestSamplesBuilder, SeriesId,
+    Tenant,
 };
 use tributary_proto::{Ack, ProposeError};
 use tributary_store::{DeleteCommand, DeleteId, RuleWrite, TimeRange};
@@ -128,21 +129,8 @@ impl Role {
         after: Timestamp,
         linger: Duration,
     ) -> Result<Result<(), WriteError>, Deposed> {
-        let mut samples = RequestSamplesBuilder::new(self.tenant());
         let shards = self.writer.cluster.store().shards();
-        let mut refused = Ok(());
-        for (labels, points) in series {
-            let points: Vec<Point> = points
-                .range(after.saturating_add(Millis::ONE)..)
-                .map(|(time, value)| (*time, value.clone()))
-                .collect();
-            let largest = points.iter().map(|(_, value)| value.heap_bytes()).max().unwrap_or(0);
-            let fits = |_, _: &[(&str, &str)], bytes| {
-                Limit::SERIES_BYTES.check(bytes).and(Limit::SAMPLE_BYTES.check(largest))
-            };
-            refused = refused.and(samples.add_if(&mut labels.iter().collect(), &points, fits));
-        }
-        let samples = samples.finish();
+        let (samples, refused) = self.encode(series, after);
         let own_shards: BTreeSet<_> = samples.rows().map(|row| row.id.shard(shards)).collect();
         let alone = || Ok(self.writer.writes(std::slice::from_ref(&samples), self.epoch()?));
         let is_small = !samples.is_empty() && samples.bytes() <= GATHERED_BYTES;
@@ -162,6 +150,21 @@ impl Role {
             self.writer.await_epoch_after(writes.epoch).await;
             writes = alone()?;
         }
+    }
+
+    /// Stores samples in place of those that the shards have for the same times. It needs format
+    /// level 3. After an error, some may be stored.
+    pub(super) async fn correct<'a>(
+        &self,
+        series: impl Iterator<Item = (&'a Labels, &'a Points)>,
+    ) -> Result<Result<(), WriteError>, Deposed> {
+        let (samples, refused) = self.encode(series, Timestamp::MIN);
+        let batches = RequestSamples::batches(&[samples], self.writer.cluster.store().shards());
+        let writes = batches.into_iter().flat_map(|(shard, payloads)| {
+            payloads.into_iter().map(move |payload| (shard, RuleWrite::Corrections(payload.into())))
+        });
+        let written = self.write(writes.collect()).await?;
+        Ok(written.and(refused.map_err(WriteError::TooLarge)))
     }
 
     /// Deletes the samples of some series in a range of time.
@@ -189,6 +192,29 @@ impl Role {
             (!delete.series.is_empty()).then_some((shard, RuleWrite::Delete(delete)))
         };
         self.write((0..shards).filter_map(delete_in_shard).collect()).await
+    }
+
+    /// Encodes the samples after a time. A series that exceeds a limit is left out, and the first
+    /// such limit is returned too.
+    fn encode<'a>(
+        &self,
+        series: impl Iterator<Item = (&'a Labels, &'a Points)>,
+        after: Timestamp,
+    ) -> (RequestSamples, Result<(), LimitExceeded>) {
+        let mut samples = RequestSamplesBuilder::new(self.tenant());
+        let mut refused = Ok(());
+        for (labels, points) in series {
+            let points: Vec<Point> = points
+                .range(after.saturating_add(Millis::ONE)..)
+                .map(|(time, value)| (*time, value.clone()))
+                .collect();
+            let largest = points.iter().map(|(_, value)| value.heap_bytes()).max().unwrap_or(0);
+            let fits = |_, _: &[(&str, &str)], bytes| {
+                Limit::SERIES_BYTES.check(bytes).and(Limit::SAMPLE_BYTES.check(largest))
+            };
+            refused = refused.and(samples.add_if(&mut labels.iter().collect(), &points, fits));
+        }
+        (samples.finish(), refused)
     }
 
     async fn write(

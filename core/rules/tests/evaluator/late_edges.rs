@@ -4,8 +4,9 @@ use std::ops::Range;
 
 use expect_test::expect;
 use tributary_model::Tenant;
+use tributary_proto::link::Levels;
 use tributary_query::{Engine, Params};
-use tributary_rules::Author;
+use tributary_rules::{Author, Options};
 
 use crate::world::{Spans, World};
 use crate::{CALLS, every_ten_seconds};
@@ -24,6 +25,8 @@ struct Story {
     restarts_s: Vec<i64>,
     /// When the rule `Added` is created.
     added_s: Option<i64>,
+    /// The format level of the cluster, if it is not the newest.
+    level: Option<u32>,
 }
 
 impl Story {
@@ -40,7 +43,8 @@ impl Story {
                 {{ alert: Failing, expr: failures, for: 2m }},
                 {{ alert: Quiet, expr: 'requests:mean < 0.9 and on () vector(time()) % 86400 > 300 < 9000' }}] }}"
         );
-        let mut world = World::with(&groups).await;
+        let level = self.level.unwrap_or(Levels::SUPPORTED.newest);
+        let mut world = World::at_level(level, &groups, Options::default()).await;
         world.report_feed(1, &["cart"]).await;
         world.report_feed(2, &["pay", "mail"]).await;
         let mut waiting = Vec::new();
@@ -86,6 +90,9 @@ impl Story {
         assert!(differences.is_empty(), "{differences:?}");
         let backfills = world.core.rules.backfills(&Tenant::default());
         assert!(backfills.iter().all(|backfill| backfill.errors.is_empty()), "{backfills:?}");
+        let months = world.core.cluster.store().views()[0].month_revisions(&Tenant::default());
+        let has_deletes = months.iter().any(|(_, (_, last_delete))| *last_delete > 0);
+        assert_eq!(has_deletes, self.level.is_some_and(|level| level < Levels::CORRECTIONS));
         world.pages()
     }
 }
@@ -138,6 +145,14 @@ async fn failure_during_the_cut_is_notified_once_as_past_and_one_that_lasts_fire
 }
 
 #[tokio::test(start_paused = true)]
+async fn outage_is_healed_before_the_upgrade_is_finished() {
+    let failures = vec![("pay", 300..700)];
+    let story = Story { failures, cut: 400..900, level: Some(2), ..Story::default() };
+    let pages = story.heals(1000).await;
+    assert!(pages.contains("resolved Failing pay"), "{pages}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn failure_that_spans_two_chunks_of_the_healing_is_notified() {
     // The first chunk ends at 1030.
     let story = Story { failures: vec![("pay", 850..1100)], cut: 400..1300, ..Story::default() };
@@ -152,8 +167,13 @@ async fn failure_that_spans_two_chunks_of_the_healing_is_notified() {
 #[tokio::test(start_paused = true)]
 async fn rule_that_is_created_during_the_cut_notifies_only_of_failures_since_then() {
     let failures = vec![("pay", 500..550), ("mail", 1000..1050)];
-    let story =
-        Story { failures, cut: 400..1300, added_s: Some(800), restarts_s: vec![900], lag_s: 0 };
+    let story = Story {
+        failures,
+        cut: 400..1300,
+        added_s: Some(800),
+        restarts_s: vec![900],
+        ..Story::default()
+    };
     let pages = story.run(1400).await.pages();
     let firing: Vec<_> = pages.lines().filter(|line| line.contains("firing Added")).collect();
     assert!(matches!(firing[..], [only] if only.ends_with("mail")), "{pages}");

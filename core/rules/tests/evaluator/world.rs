@@ -23,6 +23,7 @@ use tributary_model::{
     DeltaSet, Feed, FeedKind, Group, GroupContent, Labels, Layout, SpanKind, StatusCode, Tenant,
     WindowEnd, rfc3339,
 };
+use tributary_proto::link::Levels;
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
@@ -44,6 +45,7 @@ pub(crate) struct World {
     pub(crate) clock: Arc<TokioClock>,
     disk: MemoryDisk,
     rule_options: Options,
+    levels: Levels,
     sent: Arc<Sent>,
     /// The core while it is started, but does not run its services.
     idle: Option<Core>,
@@ -123,7 +125,12 @@ impl World {
         Self::with_options(groups, Options::default()).await
     }
 
-    pub(crate) async fn with_options(groups: &str, mut rule_options: Options) -> Self {
+    pub(crate) async fn with_options(groups: &str, rule_options: Options) -> Self {
+        Self::at_level(Levels::SUPPORTED.newest, groups, rule_options).await
+    }
+
+    pub(crate) async fn at_level(level: u32, groups: &str, mut rule_options: Options) -> Self {
+        let levels = Levels { newest: level, ..Levels::SUPPORTED };
         let clock = Arc::new(TokioClock::starting_at(START.into()));
         let sent = Arc::new(Sent {
             notified: Mutex::default(),
@@ -137,12 +144,13 @@ impl World {
             client: sent.clone(),
         }];
         let disk = MemoryDisk::new();
-        let core = start_core(&disk, &clock, &rule_options).await;
+        let core = start_core(&disk, &clock, &rule_options, levels).await;
         let mut world = World {
             core: core.handle().clone(),
             clock,
             disk,
             rule_options,
+            levels,
             sent,
             idle: Some(core),
             running: None,
@@ -196,7 +204,7 @@ impl World {
         // This releases the databases, which the old handles of the core still hold.
         self.disk.kill(1);
         self.disk = self.disk.reopen();
-        let core = start_core(&self.disk, &self.clock, &self.rule_options).await;
+        let core = start_core(&self.disk, &self.clock, &self.rule_options, self.levels).await;
         self.core = core.handle().clone();
         self.idle = Some(core);
     }
@@ -369,9 +377,15 @@ impl World {
     }
 }
 
-async fn start_core(disk: &MemoryDisk, clock: &Arc<TokioClock>, rules: &Options) -> Core {
+async fn start_core(
+    disk: &MemoryDisk,
+    clock: &Arc<TokioClock>,
+    rules: &Options,
+    levels: Levels,
+) -> Core {
     let mut options = tributary_core::Options { rules: rules.clone(), ..Default::default() };
     options.member.shards = 1;
+    options.member.levels = levels;
     // Rules also wait for the built-in edge, so it must be ahead of the test's edges.
     options.edge.grace = Duration::ZERO;
     options.edge.config.layout =

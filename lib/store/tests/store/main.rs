@@ -3,6 +3,7 @@
 mod aggregates;
 mod cardinality;
 mod compaction;
+mod corrections;
 mod disk_space;
 mod expiry;
 mod failed_disk;

@@ -1,9 +1,9 @@
 //! Carries out backfills: one rule after the other, each in chunks of many timestamps, which one
 //! range query computes.
 //!
-//! A chunk is compared with what is stored. Only series with other values are deleted in its range,
-//! and only missing samples are written. So a chunk can be repeated, and a new evaluator continues
-//! with the one that was saved last.
+//! A chunk is compared with what is stored. Only the samples that differ are written, as
+//! corrections (decision 0141). So a chunk can be repeated, and a new evaluator continues with the
+//! one that was saved last.
 
 mod failure;
 mod replay;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tributary_model::{Labels, METRIC_NAME, SeriesId};
+use tributary_proto::link::Levels;
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::{Error, Steps, Value};
 use tributary_selection::{MatchOp, Matcher};
@@ -179,34 +180,60 @@ impl RuleFill<'_> {
     async fn write(
         &self,
         mut wanted: Samples,
-        stored: Samples,
+        mut stored: Samples,
         chunk: Steps,
     ) -> Result<(), Failure> {
         let RuleFill { context, scheduled, .. } = *self;
-        let tenant = &scheduled.tenant;
         let gaps = context.rules.saved_state(scheduled).unwrap_or_default().gaps;
-        let mut replaced = Vec::new();
-        for (labels, mut old) in stored {
+        for old in stored.values_mut() {
             old.retain(|time, _| *time >= chunk.start);
-            let is_own = !self.is_shared(&labels) || self.has_alert_of(&labels, &wanted);
+        }
+        let is_own: Vec<_> = stored
+            .keys()
+            .map(|labels| !self.is_shared(labels) || self.has_alert_of(labels, &wanted))
+            .collect();
+        for ((labels, old), is_own) in stored.iter().zip(is_own) {
             // Elsewhere, the data from which a value was recorded may have expired since.
             let may_vanish = |time| {
                 let has_time = |gap: &Gap| (gap.from..=gap.to).contains(&time);
                 is_own && (self.heals || gaps.iter().any(has_time))
             };
-            let id = SeriesId::from_labels(tenant, &labels);
-            let wanted = wanted.entry(labels).or_default();
-            if samples::reconcile(wanted, &old, may_vanish, chunk.step) {
-                replaced.push(id);
-            }
+            let wanted = wanted.entry(labels.clone()).or_default();
+            samples::reconcile(wanted, old, may_vanish, chunk.step);
         }
+        wanted.retain(|_, points| !points.is_empty());
         // The results in memory are outdated now, so their readers have to ask the shards.
         if let Some(position) = context.positions.lock().get_mut(&scheduled.key) {
             position.complete_from = None;
         }
+        if context.rules.cluster.membership().level < Levels::CORRECTIONS {
+            return self.delete_and_store(wanted, stored, chunk).await;
+        }
+        Ok(context.role.correct(wanted.iter()).await??)
+    }
+
+    /// Writes the `changed` samples without corrections. A series in which one replaces a `stored`
+    /// sample is deleted in the range of the chunk, and written again.
+    async fn delete_and_store(
+        &self,
+        mut changed: Samples,
+        stored: Samples,
+        chunk: Steps,
+    ) -> Result<(), Failure> {
+        let context = self.context;
+        let mut replaced = Vec::new();
+        for (labels, old) in stored {
+            let Some(points) = changed.get_mut(&labels) else { continue };
+            if points.keys().any(|time| old.contains_key(time)) {
+                replaced.push(SeriesId::from_labels(&context.tenant, &labels));
+                for (time, value) in old {
+                    points.entry(time).or_insert(value);
+                }
+            }
+        }
         let range = TimeRange { from: chunk.start - Millis::ONE, to: chunk.end };
         context.role.delete(&replaced, range, context.now()).await??;
-        Ok(context.role.store(wanted.iter(), Timestamp::MIN, Duration::ZERO).await??)
+        Ok(context.role.store(changed.iter(), Timestamp::MIN, Duration::ZERO).await??)
     }
 
     fn is_shared(&self, series: &Labels) -> bool {

@@ -38,33 +38,60 @@ pub(super) fn finish(points: &mut Points, chunk: Steps) {
     points.retain(|time, _| (chunk.start..=chunk.end).contains(time));
 }
 
-/// Reduces the samples that a series should have to those that have to be written. Returns whether
-/// the `old` ones have to be deleted first. `may_vanish` tells whether the old value of a timestamp
-/// is removed if there is no new one.
+/// Reduces the samples that a series should have to those that differ from the `old` ones. A value
+/// that is removed gets a stale marker in its place. `may_vanish` tells whether the old value of a
+/// timestamp is removed if there is no new one.
 pub(super) fn reconcile(
     wanted: &mut Points,
     old: &Points,
     may_vanish: impl Fn(Timestamp) -> bool,
     interval: Millis,
-) -> bool {
+) {
     // Samples between the timestamps are those of another writer, such as a Prometheus with the
     // same rule.
     let is_foreign = old
         .iter()
         .any(|(time, value)| time.offset_in(interval) != Millis::ZERO && !is_stale(value));
-    for (time, value) in old.iter().filter(|(time, _)| !may_vanish(**time)) {
-        if wanted.get(time).is_none_or(is_stale) {
-            wanted.insert(*time, value.clone());
+    for (&time, old) in old {
+        let new = wanted.remove(&time).unwrap_or(SampleValue::STALE);
+        let stays = if is_stale(&new) {
+            is_stale(old) || !may_vanish(time)
+        } else {
+            !is_stale(old) && is_close(old, &new)
+        };
+        if !stays && !is_foreign {
+            wanted.insert(time, new);
         }
     }
-    let is_right = |(time, old): (&Timestamp, &SampleValue)| match wanted
-        .get(time)
-        .filter(|new| !is_stale(new))
-    {
-        Some(new) => !is_stale(old) && is_close(old, new),
-        None => is_stale(old),
-    };
-    let is_replaced = !is_foreign && !old.iter().all(is_right);
-    wanted.retain(|time, _| is_replaced || !old.contains_key(time));
-    is_replaced
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The points at 10, 20, 30 s and so on. A digit is a value, `x` a stale marker, and `.` nothing.
+    fn points(text: &str) -> Points {
+        let times = (1..).map(|step| Timestamp::from_secs(10 * step));
+        let marked = times.zip(text.chars()).filter(|(_, mark)| *mark != '.');
+        let value =
+            |mark: char| mark.to_digit(10).map_or(SampleValue::STALE, |n| f64::from(n).into());
+        marked.map(|(time, mark)| (time, value(mark))).collect()
+    }
+
+    #[test]
+    fn only_what_differs_is_written() {
+        for (old, wanted, may_vanish, interval_s, written) in [
+            ("123", "123", true, 10, "..."),
+            ("1.3", "12x", true, 10, ".2x"),
+            ("1x.", "423", true, 10, "423"),
+            ("123x", "1x..", true, 10, ".xx."),
+            ("123x", "4x..", false, 10, "4..."),
+            // The sample at 10 s is that of another writer.
+            ("12..", ".4.5", true, 20, "...5"),
+        ] {
+            let mut found = points(wanted);
+            reconcile(&mut found, &points(old), |_| may_vanish, Millis::from_secs(interval_s));
+            assert_eq!(found, points(written), "{old} to {wanted}");
+        }
+    }
 }

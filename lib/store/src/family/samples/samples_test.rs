@@ -20,7 +20,7 @@ fn encode(points: &Points) -> Vec<u8> {
         return vec![PLAIN, 0];
     }
     if points.iter().any(|(_, value)| value.heap_bytes() > 0) {
-        super::encode(&points, &mut w);
+        super::encode(&points, SampleKind::Original, &mut w);
         return Reader::new(&w.into_bytes()).bytes().unwrap().to_vec();
     }
     w.u8(COLUMNS);
@@ -106,7 +106,11 @@ fn an_entry_has_few_floats_plainly_and_many_in_columns() {
     let many = every(10_000, [1.0; MIN_COLUMN_POINTS]);
     let mut w = Writer::new();
     for points in [&few, &Points::new(), &many] {
-        super::encode(&points.clone().into_iter().collect::<Vec<_>>(), &mut w);
+        super::encode(
+            &points.clone().into_iter().collect::<Vec<_>>(),
+            SampleKind::Original,
+            &mut w,
+        );
     }
     let entry = w.into_bytes();
     assert_eq!(hex(&entry), PINNED_ENTRY);
@@ -173,7 +177,7 @@ proptest! {
     fn plain_floats_round_trip(values in btree_map(any::<i64>(), value(), 1..20)) {
         let points: Points = values.into_iter().map(|(time_ms, value)| (Timestamp::from_ms(time_ms), value.into())).collect();
         let mut w = Writer::new();
-        super::encode(&points.clone().into_iter().collect::<Vec<_>>(), &mut w);
+        super::encode(&points.clone().into_iter().collect::<Vec<_>>(), SampleKind::Original, &mut w);
         let entry = w.into_bytes();
         prop_assert_eq!(parts(&entry).map(|part| decode(part?.0)).collect::<Vec<_>>(), [Ok(points)]);
     }

@@ -18,6 +18,7 @@ const DELETE: u8 = 14;
 const RULE_DELETE: u8 = 15;
 const SET_RETENTION: u8 = 16;
 const EXPIRE_SERIES: u8 = 17;
+const RULE_CORRECTIONS: u8 = 18;
 
 pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
     let mut w = Writer::new();
@@ -49,8 +50,15 @@ pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
             w.u8(EXPIRE_PRODUCERS);
             w.signed(until.as_ms());
         }
-        ShardCommand::FromEvaluator { epoch, write: RuleWrite::Samples(payload) } => {
-            w.u8(RULE_SAMPLES);
+        ShardCommand::FromEvaluator {
+            epoch,
+            write: write @ (RuleWrite::Samples(payload) | RuleWrite::Corrections(payload)),
+        } => {
+            w.u8(if matches!(write, RuleWrite::Samples(_)) {
+                RULE_SAMPLES
+            } else {
+                RULE_CORRECTIONS
+            });
             w.varint(*epoch);
             w.signed(command.received.as_ms());
             message::compress(payload, &mut w);
@@ -85,10 +93,14 @@ pub(crate) fn decode(record: &Bytes) -> Result<TimestampedCommand, DecodeError> 
         }
         EXPIRE_SERIES => ExpireSeries::decode(&mut r)?.into(),
         EXPIRE_PRODUCERS => ShardCommand::ExpireProducers { until: read_time(&mut r)? },
-        RULE_SAMPLES => {
+        kind @ (RULE_SAMPLES | RULE_CORRECTIONS) => {
             let epoch = r.varint()?;
             let received = read_time(&mut r)?;
-            let write = RuleWrite::Samples(message::decompress(record, &mut r)?);
+            let payload = message::decompress(record, &mut r)?;
+            let write = match kind {
+                RULE_SAMPLES => RuleWrite::Samples(payload),
+                _ => RuleWrite::Corrections(payload),
+            };
             let command = ShardCommand::FromEvaluator { epoch, write };
             return Ok(TimestampedCommand { command, received });
         }

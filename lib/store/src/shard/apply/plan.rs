@@ -179,10 +179,13 @@ impl StateChange {
         }
         match write {
             RuleWrite::Delete(delete) => self.delete(context, delete),
-            RuleWrite::Samples(payload) => {
+            RuleWrite::Samples(payload) | RuleWrite::Corrections(payload) => {
                 let read = self.read_payload(context, payload, received);
                 let shard = context.shard;
                 let mut batch = read.map_err(|reason| ProposeError::Malformed { shard, reason })?;
+                if matches!(write, RuleWrite::Corrections(_)) {
+                    batch = batch.into_corrections();
+                }
                 batch.set_until(context.applied);
                 if !batch.is_empty() {
                     self.batches.push(batch);

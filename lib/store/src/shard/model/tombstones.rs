@@ -19,6 +19,8 @@
 //! do not include it any more. None of it is retained, so the tombstone itself is removed once no
 //! run contains such data. The deletion of a tenant **erases** its counters too.
 
+use std::collections::BTreeMap;
+
 use tributary_model::{Exemplars, Point, Tenant, WindowEnd};
 use tributary_time::Millis;
 
@@ -34,9 +36,9 @@ use crate::run::{Content, Run};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TombstoneSet {
     all: Vec<Tombstone>,
-    /// Indexes into `all` of the deletes that match a series of this shard. Most deletes match none
-    /// here.
-    matching: Vec<usize>,
+    /// For each tenant, the indexes into `all` of its deletes that match a series of this shard. So
+    /// a read does not look at the deletes of other tenants.
+    matching: BTreeMap<Tenant, Vec<usize>>,
 }
 
 /// Says when data was written, in a form that tells whether that was before or after a delete. A
@@ -59,7 +61,7 @@ pub(crate) struct SeriesTombstones<'a> {
 impl TombstoneSet {
     pub(crate) fn push(&mut self, tombstone: Tombstone) {
         if !tombstone.delete.groups.is_empty() || !tombstone.delete.series.is_empty() {
-            self.matching.push(self.all.len());
+            self.matching.entry(tombstone.delete.tenant.clone()).or_default().push(self.all.len());
         }
         self.all.push(tombstone);
     }
@@ -116,11 +118,8 @@ impl TombstoneSet {
 
     /// The deletes that clients have requested, and that match a group of a tenant.
     pub(crate) fn for_groups(&self, tenant: &Tenant) -> impl Iterator<Item = &Tombstone> {
-        let matching = self.matching.iter().map(|index| &self.all[*index]);
-        let requested = matching.filter(|tombstone| !tombstone.is_expired_series);
-        requested.filter(move |tombstone| {
-            tombstone.delete.tenant == *tenant && !tombstone.delete.groups.is_empty()
-        })
+        let requested = self.for_tenant(tenant).filter(|tombstone| !tombstone.is_expired_series);
+        requested.filter(|tombstone| !tombstone.delete.groups.is_empty())
     }
 
     /// The ranges in which windows of any group of a tenant were deleted.
@@ -135,16 +134,18 @@ impl TombstoneSet {
         series_ref: SeriesRef,
     ) -> SeriesTombstones<'_> {
         let tombstones = self
-            .matching
-            .iter()
-            .map(|index| &self.all[*index])
-            .filter(|tombstone| tombstone.delete.tenant == *tenant)
+            .for_tenant(tenant)
             .filter(|tombstone| match series_ref {
                 SeriesRef::Group(id) => tombstone.delete.groups.binary_search(&id).is_ok(),
                 SeriesRef::Series(id) => tombstone.delete.series.binary_search(&id).is_ok(),
             })
             .collect();
         SeriesTombstones { tombstones }
+    }
+
+    fn for_tenant(&self, tenant: &Tenant) -> impl Iterator<Item = &Tombstone> + use<'_> {
+        let indexes = self.matching.get(tenant).into_iter().flatten();
+        indexes.map(|index| &self.all[*index])
     }
 }
 

@@ -4,13 +4,13 @@ use std::ops::RangeInclusive;
 
 use tokio::task::yield_now;
 use tributary_model::codec::DecodeError;
-use tributary_model::{Point, SeriesId, Tenant, keep_first_values};
+use tributary_model::{Point, SeriesId, Tenant};
 use tributary_selection::ReadCounts;
 use tributary_time::{Millis, Timestamp};
 
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
-use crate::family::samples::{self, Part};
+use crate::family::samples::{self, Part, SampleKind, WrittenSamples};
 use crate::run::Content;
 use crate::shard::model::entries::{EntryReader, FoundEntry, ReadPage};
 use crate::shard::model::tombstones::WriteVersion;
@@ -31,14 +31,14 @@ impl View {
         from: Timestamp,
         to: Timestamp,
     ) -> tributary_disk::Result<Vec<Vec<Point>>> {
-        let mut histories = vec![Vec::new(); series.len()];
+        let mut histories = vec![WrittenSamples::default(); series.len()];
         let tombstones: Vec<_> = series
             .iter()
             .map(|id| self.deletes.for_series(tenant, SeriesRef::Series(*id)))
             .collect();
         let from = from.max(self.cutoffs(tenant).samples);
         if from >= to {
-            return Ok(histories);
+            return Ok(vec![Vec::new(); series.len()]);
         }
         let times = from + Millis::ONE..=to;
         let slices = self.catalogue.slices(tenant, Content::Samples, TimeRange { from, to });
@@ -60,8 +60,9 @@ impl View {
                     }
                     let version = WriteVersion::Run(slice.run.version);
                     let at = first + series;
-                    histories[at].reserve(points.len());
-                    histories[at].extend(tombstones[at].visible_points(version, points.drain(..)));
+                    let history = histories[at].list(part.kind());
+                    history.reserve(points.len());
+                    history.extend(tombstones[at].visible_points(version, points.drain(..)));
                     if part.is_slow_to_decode() {
                         yield_now().await;
                     }
@@ -69,13 +70,16 @@ impl View {
             }
         }
         let mut counts = ReadCounts::default();
-        for (entry, head_batch) in self.head.by_entry(tenant) {
+        let batches = self.head.by_entry(tenant).flat_map(|(entry, head_batch)| {
+            SampleKind::ALL.map(|kind| (entry, kind, head_batch.samples(kind)))
+        });
+        for (entry, kind, batch) in batches.filter(|(.., batch)| !batch.is_empty()) {
             for ((history, id), tombstones) in histories.iter_mut().zip(series).zip(&tombstones) {
-                let Some(later) = head_batch.samples.get(*id) else { continue };
+                let Some(later) = batch.get(*id) else { continue };
                 let wanted = later.filter(|(time, _)| times.contains(time));
                 for point in tombstones.visible_points(WriteVersion::Entry(entry), wanted) {
                     let bytes = FLOAT_BYTES + point.1.heap_bytes();
-                    history.push(point);
+                    history.list(kind).push(point);
                     counts.head_bytes += bytes as u64;
                     uncharged += bytes;
                     if uncharged >= CHARGED_AT_ONCE_BYTES {
@@ -85,10 +89,8 @@ impl View {
             }
         }
         self.charge(uncharged)?;
-        for history in &mut histories {
-            keep_first_values(history);
-            counts.samples += history.len() as u64;
-        }
+        let histories: Vec<_> = histories.into_iter().map(WrittenSamples::into_points).collect();
+        counts.samples += histories.iter().map(Vec::len).sum::<usize>() as u64;
         self.count(counts);
         Ok(histories)
     }

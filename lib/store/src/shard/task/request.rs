@@ -80,7 +80,10 @@ pub(crate) const MAX_REQUESTS: usize = 256;
 pub(crate) fn payload_bytes(command: &ShardCommand) -> usize {
     match command {
         ShardCommand::FromEdge(message) => message.payload_bytes(),
-        ShardCommand::FromEvaluator { write: RuleWrite::Samples(payload), .. } => payload.len(),
+        ShardCommand::FromEvaluator {
+            write: RuleWrite::Samples(payload) | RuleWrite::Corrections(payload),
+            ..
+        } => payload.len(),
         ShardCommand::DeleteCommand(delete)
         | ShardCommand::FromEvaluator { write: RuleWrite::Delete(delete), .. } => delete.bytes(),
         ShardCommand::ExpireSeries(expired) => expired.groups.len() * size_of::<u128>(),

@@ -1,13 +1,14 @@
 //! Makes one entry of all that the inputs of a merge have for a group or series.
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
-use tributary_model::{Exemplars, GroupId, Layout, Point, SeriesId, Tenant, keep_first_values};
+use tributary_model::{Exemplars, GroupId, Layout, Point, SeriesId, Tenant};
 use tributary_time::Timestamp;
 
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
+use crate::family::DAY;
 use crate::family::blocks::{self, Block, BlockReader, Encoding};
-use crate::family::{DAY, samples};
+use crate::family::samples::{self, SampleKind};
 use crate::run::{Content, Run, Slice, Stream};
 use crate::shard::model::layouts::Layouts;
 use crate::shard::model::tombstones::{SeriesTombstones, TombstoneSet, WriteVersion};
@@ -33,6 +34,8 @@ pub(super) struct Combiner<'a> {
     /// The windows of one input, while deletes are applied to them.
     single: Block,
     points: Vec<Point>,
+    /// The times at which the current series has corrections, in ascending order.
+    corrected: Vec<Timestamp>,
     entry: Vec<u8>,
 }
 
@@ -54,6 +57,7 @@ impl<'a> Combiner<'a> {
             block: Block::default(),
             single: Block::default(),
             points: Vec::new(),
+            corrected: Vec::new(),
             entry: Vec::new(),
         }
     }
@@ -96,7 +100,13 @@ impl<'a> Combiner<'a> {
                 self.read_blocks(inputs, &tombstones, layout)?;
                 self.write_block(stream, layout, output, &mut w);
             }
-            Content::Samples => self.combine_samples(inputs, &tombstones, &mut w)?,
+            Content::Samples => {
+                self.corrected.clear();
+                // The corrections tell which originals are no longer needed.
+                self.combine_samples(SampleKind::Correction, inputs.clone(), &tombstones, &mut w)?;
+                self.corrected.sort_unstable();
+                self.combine_samples(SampleKind::Original, inputs, &tombstones, &mut w)?;
+            }
             _ => combine_exemplars(inputs, &tombstones, &mut w)?,
         }
         self.entry = w.into_bytes();
@@ -165,6 +175,7 @@ impl<'a> Combiner<'a> {
 
     fn combine_samples<'e>(
         &mut self,
+        kind: SampleKind,
         inputs: impl Iterator<Item = Input<'e>>,
         tombstones: &SeriesTombstones<'_>,
         w: &mut Writer,
@@ -173,9 +184,12 @@ impl<'a> Combiner<'a> {
         for (slice, entry) in inputs {
             for part in samples::parts(entry) {
                 let part = part?;
+                if part.kind() != kind {
+                    continue;
+                }
                 let held_bytes = composite_bytes + size_of_val(&self.points[..]) as u64;
                 if held_bytes > 0 && held_bytes + part.composite_bytes() > MAX_PART_BYTES {
-                    self.write_points(w);
+                    self.write_points(kind, w);
                     composite_bytes = 0;
                 }
                 composite_bytes += part.composite_bytes();
@@ -188,13 +202,22 @@ impl<'a> Combiner<'a> {
                 }
             }
         }
-        self.write_points(w);
+        self.write_points(kind, w);
         Ok(())
     }
 
-    fn write_points(&mut self, w: &mut Writer) {
-        self.conflicts += keep_first_values(&mut self.points);
-        samples::encode(&self.points, w);
+    fn write_points(&mut self, kind: SampleKind, w: &mut Writer) {
+        self.conflicts += kind.deduplicate(&mut self.points);
+        match kind {
+            SampleKind::Correction => {
+                self.corrected.extend(self.points.iter().map(|point| point.0))
+            }
+            SampleKind::Original if self.corrected.is_empty() => {}
+            SampleKind::Original => {
+                self.points.retain(|(time, _)| self.corrected.binary_search(time).is_err());
+            }
+        }
+        samples::encode(&self.points, kind, w);
         self.points.clear();
     }
 }

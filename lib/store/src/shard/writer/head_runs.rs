@@ -5,13 +5,14 @@ use std::ops::RangeInclusive;
 
 use tributary_disk::Batch;
 use tributary_model::codec::Writer;
-use tributary_model::{Delta, Exemplars, GroupId, Layout, Tenant, keep_first_values};
+use tributary_model::{Delta, Exemplars, GroupId, Layout, SeriesId, Tenant};
 use tributary_time::Timestamp;
 
 use super::index::put_part;
 use crate::definition::SeriesRef;
 use crate::family::blocks::{self, Block, Window};
-use crate::family::{HOUR, Tier, samples};
+use crate::family::samples::{self, SampleKind, WrittenSamples};
+use crate::family::{HOUR, Tier};
 use crate::run::{Content, Run, RunBuilder, SeriesKind, Stream};
 use crate::shard::model::error::ShardError;
 use crate::shard::model::head::{Head, HeadData};
@@ -86,26 +87,45 @@ impl HeadRuns<'_> {
     /// another value for the same time.
     pub(super) fn add_samples(&mut self) -> u64 {
         let mut conflicts = 0;
-        let mut points = Vec::new();
+        let mut written = WrittenSamples::default();
         let mut entry = Vec::new();
         for parts in self.head.by_series(self.tenant).chunk_by(|a, b| a.id == b.id) {
             let series = parts[0].id;
             let tombstones = self.deletes.for_series(self.tenant, SeriesRef::Series(series));
-            points.clear();
-            for HeadData { entry, data, .. } in parts {
-                points.extend(tombstones.visible_points(WriteVersion::Entry(*entry), data.clone()));
+            written.clear();
+            for HeadData { entry, data: (kind, points), .. } in parts {
+                let visible =
+                    tombstones.visible_points(WriteVersion::Entry(*entry), points.clone());
+                written.list(*kind).extend(visible);
             }
-            conflicts += keep_first_values(&mut points);
-            for (_, points) in Content::Samples.period().divide(&points, |point| point.0) {
-                entry.clear();
-                let mut w = Writer::onto(entry);
-                samples::encode(points, &mut w);
-                entry = w.into_bytes();
-                let times = points[0].0..=points[points.len() - 1].0;
-                self.push(Content::Samples, Stream::Values, series.0, times, &entry);
-            }
+            conflicts += written.deduplicate();
+            self.add_series(series, &written, &mut entry);
         }
         conflicts
+    }
+
+    /// Adds an entry for each period in which a series has samples. `entry` is a buffer.
+    fn add_series(&mut self, series: SeriesId, written: &WrittenSamples, entry: &mut Vec<u8>) {
+        let period = Content::Samples.period();
+        let mut lists = [
+            (SampleKind::Original, &written.originals[..]),
+            (SampleKind::Correction, &written.corrections[..]),
+        ];
+        while let Some(first) = lists.iter().filter_map(|(_, rest)| Some(rest.first()?.0)).min() {
+            let start = period.start(first);
+            let mut last = first;
+            entry.clear();
+            let mut w = Writer::onto(std::mem::take(entry));
+            for (kind, rest) in &mut lists {
+                let len = rest.partition_point(|(time, _)| period.start(*time) == start);
+                let (points, later) = rest.split_at(len);
+                *rest = later;
+                samples::encode(points, *kind, &mut w);
+                last = points.last().map_or(last, |(time, _)| last.max(*time));
+            }
+            *entry = w.into_bytes();
+            self.push(Content::Samples, Stream::Values, series.0, first..=last, entry);
+        }
     }
 
     pub(super) fn add_exemplars(&mut self) {

@@ -19,6 +19,7 @@ use super::pending_index::PendingIndex;
 use super::samples::SampleBatch;
 use crate::definition::SeriesRef;
 use crate::family::Day;
+use crate::family::samples::SampleKind;
 use crate::shard::model::active_series::ActiveSeriesCache;
 use crate::shard::model::ingested_samples::{SamplesByDay, samples_per_window};
 
@@ -38,7 +39,8 @@ pub(crate) struct HeadBatch {
 pub(crate) struct TenantBatch {
     /// The deltas of each layout, sorted by layout id.
     pub(crate) layouts: Vec<LayoutBatch>,
-    pub(crate) samples: SampleBatch,
+    originals: SampleBatch,
+    corrections: SampleBatch,
     pub(crate) exemplars: BTreeMap<GroupId, Exemplars>,
     /// Number of samples that were dropped, since another value already existed for their time.
     pub(crate) conflicts: u64,
@@ -145,7 +147,7 @@ impl HeadBatch {
                     if points.is_empty() {
                         return Ok(());
                     }
-                    tenant_batch.samples.push(id, points);
+                    tenant_batch.originals.push(id, points);
                     let by_day =
                         || points.chunk_by(|a, b| Day::containing(a.0) == Day::containing(b.0));
                     for day_points in by_day() {
@@ -192,6 +194,15 @@ impl HeadBatch {
             is_same
         });
         Ok((HeadBatch::new(tenants), indexed_bytes))
+    }
+
+    /// Turns the samples of a batch that was just read into corrections.
+    pub(crate) fn into_corrections(mut self) -> Self {
+        for (_, tenant_batch) in &mut self.tenants {
+            let tenant_batch = Arc::make_mut(tenant_batch);
+            tenant_batch.corrections = std::mem::take(&mut tenant_batch.originals);
+        }
+        self
     }
 
     pub(crate) fn from_exemplars(by_group: ExemplarsByGroup) -> Self {
@@ -283,8 +294,16 @@ fn count_windows(
 }
 
 impl TenantBatch {
+    pub(crate) fn samples(&self, kind: SampleKind) -> &SampleBatch {
+        match kind {
+            SampleKind::Original => &self.originals,
+            SampleKind::Correction => &self.corrections,
+        }
+    }
+
     fn is_empty(&self) -> bool {
-        self.samples.is_empty()
+        self.originals.is_empty()
+            && self.corrections.is_empty()
             && self.exemplars.is_empty()
             && self.layouts.iter().all(|layout_batch| layout_batch.groups.is_empty())
     }
@@ -298,7 +317,9 @@ impl TenantBatch {
                         .iter()
                         .any(|layout_batch| layout_batch.groups.binary_search(&id).is_ok())
             }
-            SeriesRef::Series(id) => self.samples.get(id).is_some(),
+            SeriesRef::Series(id) => {
+                self.originals.get(id).or_else(|| self.corrections.get(id)).is_some()
+            }
         }
     }
 
@@ -310,7 +331,8 @@ impl TenantBatch {
                 Err(at) => layouts.insert(at, Cow::Borrowed(theirs)),
             }
         }
-        let (samples, conflicts) = self.samples.merged(&later.samples);
+        let (originals, conflicts) = self.originals.merged(&later.originals);
+        let (corrections, _) = later.corrections.merged(&self.corrections);
         let mut exemplars = self.exemplars.clone();
         for (id, theirs) in &later.exemplars {
             exemplars.entry(*id).or_default().merge(theirs);
@@ -321,7 +343,8 @@ impl TenantBatch {
         ingested.merge(&later.ingested);
         TenantBatch {
             layouts: layouts.into_iter().map(Cow::into_owned).collect(),
-            samples,
+            originals,
+            corrections,
             exemplars,
             conflicts: self.conflicts + later.conflicts + conflicts,
             pending_index,
@@ -331,7 +354,7 @@ impl TenantBatch {
     }
 
     fn shrink(&mut self) {
-        self.samples.shrink();
+        self.originals.shrink();
         self.pending_index.sort();
         for layout_batch in &mut self.layouts {
             layout_batch.groups.shrink_to_fit();
@@ -346,7 +369,8 @@ impl TenantBatch {
         NODE_BYTES
             + deltas.chain(exemplars).sum::<usize>()
             + self.decoded_bytes
-            + self.samples.bytes()
+            + self.originals.bytes()
+            + self.corrections.bytes()
             + self.pending_index.bytes()
     }
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tributary_model::{Deltas, GroupId, LayoutId, SeriesId, Tenant};
 
 use crate::definition::SeriesRef;
+use crate::family::samples::SampleKind;
 use crate::shard::model::tombstones::TombstoneSet;
 
 mod batch;
@@ -167,10 +168,20 @@ impl Head {
 
     /// A tenant's samples, sorted by series. Those of one series are in the order in which they
     /// were applied, each with the number of entries applied up to it.
-    pub(crate) fn by_series(&self, tenant: &Tenant) -> Vec<HeadData<SeriesId, HeadPoints<'_>>> {
+    pub(crate) fn by_series(
+        &self,
+        tenant: &Tenant,
+    ) -> Vec<HeadData<SeriesId, (SampleKind, HeadPoints<'_>)>> {
         let mut by_series = Vec::new();
         for (entry, batch) in self.by_entry(tenant) {
-            by_series.extend(batch.samples.iter().map(|(id, data)| HeadData { id, entry, data }));
+            for kind in SampleKind::ALL {
+                let series = batch.samples(kind).iter();
+                by_series.extend(series.map(|(id, points)| HeadData {
+                    id,
+                    entry,
+                    data: (kind, points),
+                }));
+            }
         }
         by_series.sort_by_key(|part| part.id);
         by_series

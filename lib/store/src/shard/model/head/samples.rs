@@ -42,8 +42,8 @@ impl SampleBatch {
         self.push_encoded(id, &[]);
     }
 
-    /// Merges this batch with one that was applied later. Also returns how many samples of the
-    /// later batch were dropped, since their time already had another value.
+    /// Merges this batch with one whose samples count only at times that this one lacks. Also
+    /// returns how many of them were dropped, since their time already had another value.
     pub(super) fn merged(&self, later: &SampleBatch) -> (SampleBatch, u64) {
         let series = self.series.len().max(later.series.len());
         let mut merged = SampleBatch {
@@ -86,7 +86,7 @@ impl SampleBatch {
         self.series.iter().enumerate().map(|(at, id)| (*id, self.points(at)))
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.series.is_empty()
     }
 
