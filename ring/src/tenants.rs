@@ -23,9 +23,9 @@ impl Ring<'_> {
         let mut loads = BTreeMap::<u64, usize>::new();
         let mut take = |core: &u64| {
             let load = loads.entry(*core).or_default();
-            let has_room = *load < capacity;
-            *load += usize::from(has_room);
-            has_room
+            let fits = *load < capacity;
+            *load += usize::from(fits);
+            fits
         };
         let mut chosen = Vec::with_capacity(tenants.len());
         for (name, present) in tenants {

@@ -52,7 +52,8 @@ pub(crate) enum Kind {
     Incident,
     /// How far a tenant's data has been examined for incidents. The name in its key is empty.
     Examination,
-    /// The outages of edges that a tenant's rules still have to heal. The name in its key is empty.
+    /// The outages of edges that a tenant's rules still have to heal. The name in its key is empty,
+    /// except in the copy for paused rules.
     Outages,
 }
 

@@ -2,6 +2,8 @@
 //! loading the rules as they would be after it, so applied and stored rules have the same limits.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -26,6 +28,9 @@ const MEMORY_PER_BYTE: usize = 128;
 const BYTES_PER_DEPENDENCY: usize = 8;
 /// The estimated memory for generating and parsing the rules of one set of objectives.
 const OBJECTIVES_BYTES: usize = 64 << 10;
+/// The parsed files that are no longer in use are forgotten whenever texts of this size have been
+/// parsed. That visits the files of all tenants, so it must not happen for each small file.
+const CLEANUP_AFTER_BYTES: usize = 1 << 20;
 
 /// The parts of the cluster metadata from which a tenant's rules are made.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -41,7 +46,11 @@ pub(super) struct Sources {
 
 /// The parsed files that are in use, by their texts and by whether they have SLOs.
 #[derive(Default)]
-pub(super) struct ParsedFiles(Mutex<BTreeMap<(bool, String), Weak<ParsedFile>>>);
+pub(super) struct ParsedFiles {
+    by_text: Mutex<BTreeMap<(bool, String), Weak<ParsedFile>>>,
+    /// The size of the texts that were added since the last cleanup.
+    added_bytes: AtomicUsize,
+}
 
 impl Sources {
     /// The texts of the stored files, or why they cannot be read.
@@ -152,7 +161,7 @@ impl ParsedFiles {
         used_bytes: &mut usize,
     ) -> Result<Arc<ParsedFile>, UnreadableFile> {
         let key = (name == SLO_FILE, text);
-        let known = self.0.lock().get(&key).and_then(Weak::upgrade);
+        let known = self.by_text.lock().get(&key).and_then(Weak::upgrade);
         if let Some(known) = known.filter(|known| *used_bytes + known.bytes <= memory.allowed) {
             *used_bytes += known.bytes;
             return Ok(known);
@@ -170,8 +179,11 @@ impl ParsedFiles {
         }
         let groups = groups.into_iter().map(Arc::new).collect();
         let parsed = Arc::new(ParsedFile { groups, bytes: *used_bytes - before });
-        let mut all = self.0.lock();
-        all.retain(|_, parsed| parsed.strong_count() > 0);
+        let mut all = self.by_text.lock();
+        if self.added_bytes.fetch_add(key.1.len(), Relaxed) >= CLEANUP_AFTER_BYTES {
+            self.added_bytes.store(0, Relaxed);
+            all.retain(|_, parsed| parsed.strong_count() > 0);
+        }
         all.insert(key, Arc::downgrade(&parsed));
         Ok(parsed)
     }

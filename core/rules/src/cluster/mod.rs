@@ -416,7 +416,7 @@ impl Rules {
         self.saved_outages(OUTAGES)
     }
 
-    fn saved_outages(&self, key: &str) -> Outages {
+    pub(crate) fn saved_outages(&self, key: &str) -> Outages {
         let saved = self.cluster.rule_states().states.get(key).cloned();
         saved.and_then(|saved| unpack(&saved).ok()).unwrap_or_default()
     }

@@ -184,6 +184,14 @@ fn sentence(lane: &Lane, pause: &Pause) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::encoding::proto::StoredFile;
+
+    /// Release 0.2.0 tries to read each document beside the rule files as one of them.
+    #[test]
+    fn the_previous_release_cannot_take_a_pause_for_a_rule_file() {
+        let pause = Pause { time_ms: 1, crash: "SIGSEGV".into(), is_paused: true };
+        assert!(unpack::<StoredFile>(&pack(&pause)).is_err());
+    }
 
     #[test]
     fn only_a_second_crash_within_an_hour_pauses_a_lane() {

@@ -7,9 +7,9 @@ use tokio::time::Instant;
 use tributary_access::{ActiveSeries, Limits};
 use tributary_model::{Labels, Limit, LimitExceeded, SeriesId, Tenant};
 
-/// The bytes that each rule may hold even if the others have used up the budget. So one noisy rule
-/// cannot keep a rule with a few alerts from firing.
-const GUARANTEED_BYTES: usize = 8 << 10;
+/// Rules that hold at most this many bytes have a reserve, which is as large as the budget. So one
+/// noisy rule cannot keep a rule with a few alerts from firing.
+const SMALL_RULE_BYTES: usize = 8 << 10;
 /// The least default of `recorded_series`. Rules on span metrics write series too, even if the
 /// tenant may send only a few by remote write.
 const LEAST_RECORDED_SERIES: u64 = 10_000;
@@ -80,7 +80,9 @@ impl Charge {
     pub(crate) fn set(&mut self, bytes: usize) -> Result<(), LimitExceeded> {
         let mut quota = self.quota.0.lock();
         let used = (quota.used - self.bytes).saturating_add(bytes);
-        if let Some(limit) = quota.limit.filter(|_| bytes > self.bytes.max(GUARANTEED_BYTES)) {
+        let fits_reserve = |limit: &Limit| bytes <= SMALL_RULE_BYTES && used / 2 <= limit.allowed;
+        if let Some(limit) = quota.limit.filter(|limit| bytes > self.bytes && !fits_reserve(limit))
+        {
             limit.check(used)?;
         }
         quota.used = used;
@@ -110,10 +112,19 @@ mod tests {
         let mut noisy = budget.charge_for_alerts();
         let mut quiet = budget.charge_for_alerts();
         assert_eq!(noisy.set(100_000), Ok(()));
-        assert_eq!(quiet.set(GUARANTEED_BYTES), Ok(()));
-        assert!(quiet.set(GUARANTEED_BYTES + 1).is_err());
+        assert_eq!(quiet.set(SMALL_RULE_BYTES), Ok(()));
+        assert!(quiet.set(SMALL_RULE_BYTES + 1).is_err());
         assert_eq!(noisy.set(99_999), Ok(()));
         drop(noisy);
         assert_eq!(quiet.set(100_000), Ok(()));
+    }
+
+    #[test]
+    fn many_small_rules_hold_at_most_twice_the_budget() {
+        let budget = RuleBudget::default();
+        budget.set_limits(Limits { alert_bytes: Some(100_000), ..Limits::default() }, 0);
+        let mut charges: Vec<_> = (0..100).map(|_| budget.charge_for_alerts()).collect();
+        let passed = charges.iter_mut().filter_map(|charge| charge.set(8000).ok());
+        assert_eq!(passed.count(), 25);
     }
 }

@@ -1,6 +1,6 @@
 //! Shares the threads for rules between tenants.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +15,8 @@ use super::lane::Lane;
 
 /// The duration above which a query counts as slow the next time that it runs.
 const SLOW_QUERY: Duration = Duration::from_secs(2);
+/// How long a slow query is remembered after it has last run. Its rule may have been deleted.
+const SLOW_FOR: Duration = Duration::from_hours(3);
 /// The number of small queries that may run without a slot at the same time. Together they have the
 /// memory of one query in a slot.
 pub(super) const SMALL_QUERIES: usize = 64;
@@ -32,8 +34,8 @@ pub(crate) struct Permits {
     slots: Budget<Lane>,
     slow_slots: Budget<Lane>,
     template_slots: Budget<Lane>,
-    /// The hashes of the queries that are slow, each with its tenant.
-    slow: Mutex<BTreeSet<u64>>,
+    /// The hashes of the queries that are slow, with the time at which each has last run.
+    slow: Mutex<BTreeMap<u64, Instant>>,
     small_queries: Budget<Lane>,
     /// The hashes of the queries that have failed as small ones, and when this set was last emptied.
     large: Mutex<(BTreeSet<u64>, Instant)>,
@@ -65,7 +67,7 @@ impl Permits {
         running: impl Future<Output = Option<T>>,
     ) -> Option<T> {
         let hash = hash(lane, query);
-        if self.slow.lock().contains(&hash) || self.is_large(hash) {
+        if self.slow.lock().contains_key(&hash) || self.is_large(hash) {
             return None;
         }
         let _permit = self.small_queries.acquire_for(lane, Share::Fair, 1).await;
@@ -84,7 +86,7 @@ impl Permits {
     ) -> T {
         let slow = || self.slow.lock();
         let hash = hash(lane, query);
-        let was_slow = slow().contains(&hash);
+        let was_slow = slow().contains_key(&hash);
         let waiting = debug_span!(target: TARGET, "wait_for_slot");
         let _slow_slot = if was_slow {
             Some(self.slow_slots.acquire_for(lane, Share::Fair, 1).await)
@@ -96,7 +98,8 @@ impl Permits {
         let began = Instant::now();
         let outcome = running.await;
         if began.elapsed() > SLOW_QUERY {
-            slow().insert(hash);
+            slow().retain(|_, ran_at| ran_at.elapsed() < SLOW_FOR);
+            slow().insert(hash, Instant::now());
         } else {
             slow().remove(&hash);
         }

@@ -19,7 +19,7 @@ use super::notification::Notification;
 use super::notification_queue::Sender;
 use super::readiness::Absent;
 use super::resources::Resources;
-use super::role::{Role, RoleCheck};
+use super::role::{Deposed, Role, RoleCheck};
 use crate::cluster::backfill::Outages;
 use crate::cluster::document::Key;
 use crate::cluster::pauses::Pauses;
@@ -106,6 +106,13 @@ impl Context {
 
     pub(super) fn now(&self) -> Timestamp {
         self.rules.clock.now()
+    }
+
+    /// Fails if the tenant's pauses have changed, so that its tasks are about to start again. Rules
+    /// that have just been paused must not be taken for deleted ones.
+    pub(super) fn check_pauses(&self) -> Result<(), Deposed> {
+        let is_current = self.pauses == self.rules.catalogue().pauses(&self.tenant);
+        is_current.ok_or(Deposed)
     }
 
     pub(super) fn tenant_rules(&self) -> Arc<TenantRules> {

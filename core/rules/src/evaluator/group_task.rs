@@ -232,7 +232,7 @@ impl GroupTask {
             let next = self.ready(self.next_time()).await;
             has_caught_up = next.is_none();
             match next {
-                Some(next) if began.elapsed() < PASS_TIME && self.has_room() => absent = next,
+                Some(next) if began.elapsed() < PASS_TIME && self.can_grow() => absent = next,
                 _ => break,
             }
         }
@@ -266,7 +266,7 @@ impl GroupTask {
 
     /// Whether the results of this pass are small enough for those of another timestamp. Mostly it
     /// has the same series, and adds little.
-    fn has_room(&self) -> bool {
+    fn can_grow(&self) -> bool {
         self.results.bytes() <= PASS_GROWTH * self.evaluation.held_bytes() + PASS_SPARE_BYTES
     }
 

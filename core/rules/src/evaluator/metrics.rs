@@ -106,14 +106,14 @@ impl RuleMetrics {
         let groups = self.groups.lock();
         let independent = groups.values().filter(|group| group.scheduled.inputs.is_empty());
         let independent: Vec<_> = independent.collect();
-        let mut of_tenants = Vec::new();
+        let mut medians = Vec::new();
         for groups in independent.chunk_by(|a, b| a.scheduled.tenant == b.scheduled.tenant) {
             let has_built_in = groups.iter().any(|group| group.scheduled.is_built_in());
             let telling =
                 groups.iter().filter(|group| group.scheduled.is_built_in() == has_built_in);
-            of_tenants.extend(median(telling.map(|group| group.due_at).collect()));
+            medians.extend(median(telling.map(|group| group.due_at).collect()));
         }
-        median(of_tenants)
+        median(medians)
     }
 
     /// Returns the first result of `find` for the rule groups of a tenant.

@@ -101,10 +101,9 @@ async fn evaluate_own_tenants(resources: &Arc<Resources>) {
     loop {
         Box::pin(assignment.maintain()).await;
         let count_before = running.len();
-        let catalogue = rules.catalogue();
-        running.retain(|tenant, RunningTenant { context, task }| {
+        running.retain(|_, RunningTenant { context, task }| {
             !context.role.has_ended()
-                && context.pauses == catalogue.pauses(tenant)
+                && context.check_pauses().is_ok()
                 && task.now_or_never().is_none()
         });
         metrics.retain(|tenant| running.contains_key(tenant), &rules.options.remote_write);

@@ -70,7 +70,7 @@ pub(super) struct Resources {
     /// The slots for parsing the rules of a tenant.
     pub(super) loads: Budget<Tenant>,
     /// The slots for one chunk of a backfill that an operator has ordered, and of one that heals an
-    /// outage. They bound the memory of the chunks, and tenants take turns in them.
+    /// outage. They bound the memory of the chunks, and are shared fairly between tenants.
     pub(super) backfill_chunks: Budget<Tenant>,
     pub(super) healing_chunks: Budget<Tenant>,
     freshness: Mutex<Option<(Instant, Arc<Freshness>)>>,

@@ -38,6 +38,7 @@ pub(super) async fn run(context: Arc<Context>) -> Result<(), Deposed> {
         // The previous evaluator may send notifications until then.
         sleep(LEASE).await;
     }
+    outages::follow_pauses(&context).await?;
     let mut catalogue = context.resources.catalogue.subscribe();
     let mut tasks = Tasks { context, keys: BTreeSet::new(), running: FuturesUnordered::new() };
     let mut has_ended_tasks = true;

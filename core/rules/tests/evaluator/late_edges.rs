@@ -23,6 +23,8 @@ struct Story {
     lag_s: i64,
     /// When the core restarts.
     restarts_s: Vec<i64>,
+    /// When an operator pauses the rules, and when they are resumed.
+    pause_s: Option<(i64, i64)>,
     /// When the rule `Added` is created.
     added_s: Option<i64>,
     /// The format level of the cluster, if it is not the newest.
@@ -53,6 +55,13 @@ impl Story {
             if self.restarts_s.contains(&end_s) {
                 world.stop_evaluator().await;
                 world.start_evaluator();
+            }
+            if let Some((from_s, to_s)) = self.pause_s {
+                if end_s == from_s {
+                    world.core.rules.pause(&Tenant::default(), false).await.expect("it has rules");
+                } else if end_s == to_s {
+                    world.core.rules.resume(&Tenant::default()).await.expect("it is saved");
+                }
             }
             if self.added_s == Some(end_s) {
                 let added =
@@ -250,6 +259,19 @@ async fn outage_is_healed_although_the_core_restarts_during_and_after_it() {
         ]
     "#]]
     .assert_debug_eq(&firing.collect::<Vec<_>>());
+}
+
+#[tokio::test(start_paused = true)]
+async fn outage_that_ends_during_a_pause_is_healed_when_the_rules_are_resumed() {
+    let story = Story {
+        failures: vec![("pay", 450..650)],
+        cut: 400..900,
+        pause_s: Some((800, 1100)),
+        restarts_s: vec![1000],
+        ..Story::default()
+    };
+    let pages = story.heals(1300).await;
+    assert_eq!(pages.matches("firing Failing").count(), 1, "{pages}");
 }
 
 #[tokio::test(start_paused = true)]

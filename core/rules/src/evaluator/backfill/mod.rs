@@ -240,6 +240,7 @@ impl BackfillTask<'_> {
     }
 
     async fn save(&mut self) -> Result<(), Deposed> {
+        self.context.check_pauses()?;
         self.saved = Instant::now();
         let order = (self.order.key(&self.tenant), Some(pack(&self.order)));
         self.context.role.save([order].into()).await

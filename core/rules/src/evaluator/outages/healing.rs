@@ -63,6 +63,7 @@ impl Healer {
         // The data of an edge that was removed will never come.
         due.retain(|edge, _| metadata.edges.contains_key(&edge.to_string()));
         let loaded = context.tenant_rules();
+        context.check_pauses()?;
         let mut order = Backfill { to: ordered_at, ordered_at, ..Backfill::default() };
         for edge in as_watermarks(context, &due) {
             let is_fed = |scheduled: &Arc<ScheduledGroup>| {

@@ -13,6 +13,7 @@ mod cut_off;
 mod healing;
 mod lack;
 mod of_all_tenants;
+mod paused;
 
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ pub(super) use self::cut_off::watch_edges;
 pub(super) use self::healing::Healer;
 pub(super) use self::lack::{as_watermarks, feeds, missing_data, unhealed};
 pub(super) use self::of_all_tenants::{divided, joined};
+pub(super) use self::paused::follow_pauses;
 use super::context::Context;
 use super::role::Deposed;
 use crate::cluster::backfill::Outages;
@@ -79,4 +81,14 @@ async fn pause(context: &Context, interval: Duration) {
         let _ = timeout(IDLE_INTERVAL, has_late_edges.wait_for(|has_late| *has_late)).await;
     }
     sleep(interval.max(PAUSE_PER_TENANT * context.metrics.tenants.get() as u32)).await;
+}
+
+/// The earliest start of each edge's outages.
+fn earliest(all: impl IntoIterator<Item = Outages>) -> Outages {
+    let mut earliest = Outages::new();
+    for (edge, from) in all.into_iter().flatten() {
+        let known = earliest.entry(edge).or_insert(from);
+        *known = from.min(*known);
+    }
+    earliest
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use tributary_metadata::DocumentChanges;
 use tributary_model::Tenant;
 
+use super::earliest;
 use crate::cluster::Rules;
 use crate::cluster::backfill::{OUTAGES, Outages};
 use crate::cluster::document::{Kind, pack, unpack};
@@ -23,20 +24,11 @@ pub(in crate::evaluator) fn divided(rules: &Rules, tenants: &BTreeSet<Tenant>) -
 /// `is_obsolete`.
 pub(in crate::evaluator) fn joined(rules: &Rules, is_obsolete: bool) -> DocumentChanges {
     let book = rules.cluster.rule_states();
-    let by_tenant = Kind::Outages.all(&book.states).filter_map(|(.., saved)| unpack(saved).ok());
+    let present = Kind::Outages.all(&book.states).filter(|(_, name, _)| name.is_empty());
+    let by_tenant = present.filter_map(|(.., saved)| unpack(saved).ok());
     let joined = if is_obsolete { Outages::new() } else { earliest(by_tenant) };
     if joined == rules.outages_of_all() {
         return DocumentChanges::new();
     }
     [(OUTAGES.into(), (!joined.is_empty()).then(|| pack(&joined)))].into()
-}
-
-/// The earliest start of each edge's outages.
-fn earliest(all: impl IntoIterator<Item = Outages>) -> Outages {
-    let mut earliest = Outages::new();
-    for (edge, from) in all.into_iter().flatten() {
-        let known = earliest.entry(edge).or_insert(from);
-        *known = from.min(*known);
-    }
-    earliest
 }
