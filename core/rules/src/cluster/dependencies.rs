@@ -181,6 +181,80 @@ fn stages(rules: &[Rule], readers_of: impl Fn(usize) -> Vec<usize>) -> Vec<Vec<u
     stages
 }
 
+/// Rules whose past is computed together.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Unit {
+    /// The positions of the rules, in ascending order.
+    pub(crate) rules: Vec<usize>,
+    /// Whether a rule reads what it or a later one of the unit has written at earlier timestamps.
+    /// Otherwise the unit has only one rule.
+    pub(crate) is_cycle: bool,
+    /// The positions of the units whose results this one reads.
+    pub(crate) inputs: Vec<usize>,
+}
+
+/// Divides rules into units, each of which comes after its inputs. The rules of a rule group must be
+/// in their order.
+pub(crate) fn units(rules: &[(&ScheduledGroup, &Rule)]) -> Vec<Unit> {
+    let writers = Writers::new(rules.iter().map(|(_, rule)| *rule));
+    let mut needs = vec![BTreeSet::new(); rules.len()];
+    for (reader, (scheduled, rule)) in rules.iter().enumerate() {
+        for selector in rule.selectors_with_name() {
+            for &writer in writers.candidates(selector) {
+                let (other, written) = rules[writer];
+                if (other.is_built_in() || !scheduled.is_built_in()) && written.may_match(selector)
+                {
+                    needs[reader].insert(writer);
+                    // The reader must not see what a later rule writes at the same timestamp.
+                    if writer > reader && other.key == scheduled.key {
+                        needs[writer].insert(reader);
+                    }
+                }
+            }
+        }
+    }
+    let components = strong_components(&needs);
+    let mut unit_of = vec![0; rules.len()];
+    let mut units = Vec::new();
+    for (unit, members) in components.into_iter().enumerate() {
+        for &rule in &members {
+            unit_of[rule] = unit;
+        }
+        let needed = members.iter().flat_map(|rule| &needs[*rule]);
+        let mut inputs: BTreeSet<_> = needed.map(|rule| unit_of[*rule]).collect();
+        let is_cycle = inputs.remove(&unit);
+        units.push(Unit { rules: members, is_cycle, inputs: inputs.into_iter().collect() });
+    }
+    units
+}
+
+/// The strongly connected components of a graph, by Kosaraju's algorithm. Each comes after those to
+/// which it has edges.
+fn strong_components(edges: &[BTreeSet<usize>]) -> Vec<Vec<usize>> {
+    let mut reversed = vec![Vec::new(); edges.len()];
+    for (from, targets) in edges.iter().enumerate() {
+        for &to in targets {
+            reversed[to].push(from);
+        }
+    }
+    let mut is_taken = vec![false; edges.len()];
+    let mut components = Vec::new();
+    for root in depth_first(edges).into_iter().rev() {
+        let mut members = Vec::new();
+        let mut open = vec![root];
+        while let Some(node) = open.pop() {
+            if !std::mem::replace(&mut is_taken[node], true) {
+                members.push(node);
+                open.extend(&reversed[node]);
+            }
+        }
+        members.sort_unstable();
+        components.extend((!members.is_empty()).then_some(members));
+    }
+    components.reverse();
+    components
+}
+
 /// Sorts the nodes of a graph topologically: each comes after those to which it has edges, unless
 /// such an edge closes a circle.
 fn depth_first(edges: &[BTreeSet<usize>]) -> Vec<usize> {

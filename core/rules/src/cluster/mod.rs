@@ -6,7 +6,7 @@ pub(crate) mod backfill;
 pub(crate) mod catalogue;
 mod changes;
 pub(crate) mod core_report;
-mod dependencies;
+pub(crate) mod dependencies;
 pub(crate) mod document;
 mod encoding;
 pub(crate) mod health;

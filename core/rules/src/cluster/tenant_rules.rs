@@ -227,6 +227,30 @@ mod tests {
     }
 
     #[test]
+    fn rules_that_read_their_own_past_form_a_unit() {
+        let text = r#"groups:
+- name: g
+  rules:
+  - { record: plain, expr: up }
+  - { record: held, expr: plain or held }
+  - { record: limit, expr: '10 - count(ALERTS{alertname="High"})' }
+  - { record: between, expr: held }
+  - { alert: High, expr: between > limit }"#;
+        let loaded = rules_of(&[("f", text)]);
+        let group = &*loaded.groups[0];
+        let rules: Vec<_> = group.group.rules.iter().map(|rule| (group, rule)).collect();
+        let units = dependencies::units(&rules).into_iter();
+        let found: Vec<_> = units.map(|unit| (unit.rules, unit.is_cycle, unit.inputs)).collect();
+        let expected = [
+            (vec![0], false, vec![]),
+            (vec![1], true, vec![0]),
+            (vec![3], false, vec![1]),
+            (vec![2, 4], true, vec![2]),
+        ];
+        assert_eq!(found, expected);
+    }
+
+    #[test]
     fn only_the_file_whose_rules_all_read_each_other_is_left_out() {
         let knot = file_with(600, |_| "{ record: a, expr: a }".into());
         let plain = file_with(2, |n| format!("{{ record: b{n}, expr: b0 }}"));

@@ -91,11 +91,10 @@ impl Rule {
         })
     }
 
-    /// Whether the rule's query names a metric that another rule may write.
-    pub(crate) fn reads(&self, other: &Rule) -> bool {
-        let has_name =
-            |selector: &[Matcher]| selector.iter().any(|matcher| matcher.name() == METRIC_NAME);
-        self.selectors.iter().any(|selector| has_name(selector) && other.may_match(selector))
+    /// The selectors of the rule's query that have a matcher on the name of the metric.
+    pub(crate) fn selectors_with_name(&self) -> impl Iterator<Item = &[Matcher]> {
+        let selectors = self.selectors.iter().map(Vec::as_slice);
+        selectors.filter(|selector| selector.iter().any(|matcher| matcher.name() == METRIC_NAME))
     }
 
     /// Whether the rule's templates may call `query`, which can read any series.

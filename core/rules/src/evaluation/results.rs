@@ -19,6 +19,9 @@ pub(crate) struct Results {
     by_metric: BTreeMap<String, BTreeMap<Labels, Points>>,
     /// About the memory of all that was added.
     bytes: usize,
+    /// The time from which on the stored samples of these series are hidden, because a backfill
+    /// computes them again.
+    replaces_from: Option<Timestamp>,
 }
 
 /// What a series or an alert with these labels counts towards a budget.
@@ -45,18 +48,27 @@ pub(crate) fn is_close(a: &SampleValue, b: &SampleValue) -> bool {
 }
 
 impl Results {
+    /// Returns results that hide the stored samples from `from` on: those of the given series, and
+    /// of all that are added.
+    pub(crate) fn replacing<'a>(from: Timestamp, series: impl Iterator<Item = &'a Labels>) -> Self {
+        let mut results = Results { replaces_from: Some(from), ..Results::default() };
+        for labels in series {
+            results.points_mut(labels);
+        }
+        results
+    }
+
     /// Adds a sample. The first value for a time wins, as in the shards. Only a stale marker is
     /// replaced, so that a series that one rule has ended may be continued by another one.
     pub(crate) fn add(&mut self, labels: &Labels, time: Timestamp, value: impl Into<SampleValue>) {
-        let metric =
-            self.by_metric.entry(labels.get(METRIC_NAME).unwrap_or_default().into()).or_default();
-        let points = metric.entry(labels.clone()).or_default();
+        let points = self.points_mut(labels);
         let value = value.into();
-        self.bytes += value.heap_bytes() + if points.is_empty() { series_bytes(labels) } else { 0 };
+        let bytes = value.heap_bytes() + if points.is_empty() { series_bytes(labels) } else { 0 };
         let known = points.entry(time).or_insert(SampleValue::STALE);
         if is_stale(known) {
             *known = value;
         }
+        self.bytes += bytes;
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -77,6 +89,11 @@ impl Results {
             let is_kept = filter_for(metric);
             series.retain(|labels, _| is_kept(labels));
         }
+    }
+
+    fn points_mut(&mut self, labels: &Labels) -> &mut Points {
+        let metric = labels.get(METRIC_NAME).unwrap_or_default();
+        self.by_metric.entry(metric.into()).or_default().entry(labels.clone()).or_default()
     }
 
     fn matching<'a>(
@@ -161,6 +178,7 @@ impl WithResults<'_> {
         selection: &Selection,
     ) -> Result<SeriesSet, SourceError> {
         let mut new = BTreeMap::<&Labels, Points>::new();
+        let mut hidden_from = BTreeMap::new();
         for results in self.results.iter().rev() {
             for (labels, points) in results.matching(&selection.matchers) {
                 let selected: Points = points
@@ -168,17 +186,19 @@ impl WithResults<'_> {
                     .take_while(|(time, _)| **time <= selection.end)
                     .map(|(time, value)| (*time, value.clone()))
                     .collect();
-                if !selected.is_empty() {
+                hidden_from.extend(results.replaces_from.map(|from| (labels, from)));
+                if !selected.is_empty() || results.replaces_from.is_some() {
                     new.entry(labels).or_default().extend(selected);
                 }
             }
         }
         set.series.retain(|series| {
             let Some(points) = new.get_mut(&series.labels) else { return true };
-            points.extend(series.points());
+            let end = hidden_from.get(&series.labels).copied().unwrap_or(Timestamp::MAX);
+            points.extend(series.points().filter(|(time, _)| *time < end));
             false
         });
-        for (labels, points) in new {
+        for (labels, points) in new.into_iter().filter(|(_, points)| !points.is_empty()) {
             let points: Vec<_> = points.into_iter().collect();
             set.series.push(Series::from_points(labels.clone(), &points, self.memory)?);
         }

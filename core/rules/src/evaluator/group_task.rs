@@ -58,7 +58,7 @@ const HOLD: Millis = Millis::from_mins(15);
 const MAX_STATE_BYTES: usize = 2 << 20;
 /// The time for which stored results are still read from memory. After it, a replica either has
 /// them, or knows that it lags and serves no queries.
-const REPLICATION_TIME: Duration = Duration::from_secs(6);
+pub(super) const REPLICATION_TIME: Duration = Duration::from_secs(6);
 /// The longest sleep until a timestamp is due. After it the clock is read again, since it may have
 /// been set.
 const MAX_SLEEP: Duration = Duration::from_secs(10);

@@ -23,6 +23,8 @@ struct Story {
     lag_s: i64,
     /// When the core restarts.
     restarts_s: Vec<i64>,
+    /// Further rule groups, after a comma.
+    more_groups: &'static str,
     /// When an operator pauses the rules, and when they are resumed.
     pause_s: Option<(i64, i64)>,
     /// When the rule `Added` is created.
@@ -43,7 +45,8 @@ impl Story {
                 {{ record: 'requests:mean', expr: 'avg_over_time(requests[2m])' }}] }},
              {{ name: alerts, interval: 10s, rules: [
                 {{ alert: Failing, expr: failures, for: 2m }},
-                {{ alert: Quiet, expr: 'requests:mean < 0.9 and on () vector(time()) % 86400 > 300 < 9000' }}] }}"
+                {{ alert: Quiet, expr: 'requests:mean < 0.9 and on () vector(time()) % 86400 > 300 < 9000' }}] }}{}",
+            self.more_groups
         );
         let level = self.level.unwrap_or(Levels::SUPPORTED.newest);
         let mut world = World::at_level(level, &groups, Options::default()).await;
@@ -90,7 +93,8 @@ impl Story {
     /// Returns the pages, after it has compared all results with those of the same story without
     /// the network partition.
     async fn heals(&self, until_s: i64) -> String {
-        let undisturbed = Story { failures: self.failures.clone(), ..Story::default() };
+        let Story { failures, more_groups, .. } = self.clone();
+        let undisturbed = Story { failures, more_groups, ..Story::default() };
         let expected =
             Box::pin(undisturbed.run(until_s)).await.values(ALL_RESULTS, until_s - 30).await;
         let world = Box::pin(self.run(until_s)).await;
@@ -272,6 +276,27 @@ async fn outage_that_ends_during_a_pause_is_healed_when_the_rules_are_resumed() 
     };
     let pages = story.heals(1300).await;
     assert_eq!(pages.matches("firing Failing").count(), 1, "{pages}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rules_that_read_their_own_results_are_healed() {
+    let more_groups = r#", { name: cycles, interval: 10s, rules: [
+        { record: 'requests:total', expr: 'requests + requests:total or requests' },
+        { record: 'requests:doubled', expr: '2 * requests:total' },
+        { record: 'requests:low_limit', expr: 'failures and on (service_name) ALERTS{alertname="High"}' },
+        { alert: High, expr: 'failures > 0.09 or requests:low_limit > 0.02' }] }"#;
+    let failures = vec![("pay", 500..700), ("mail", 800..1250)];
+    let story = Story { failures, more_groups, cut: 400..1200, ..Story::default() };
+    let pages = story.heals(1400).await;
+    let high: Vec<_> = pages.lines().filter(|line| line.contains("High")).collect();
+    expect![[r#"
+        [
+            "1203 firing High mail",
+            "1224 firing High 2024-10-04T00:09:10Z pay",
+            "1303 resolved High mail",
+        ]
+    "#]]
+    .assert_debug_eq(&high);
 }
 
 #[tokio::test(start_paused = true)]

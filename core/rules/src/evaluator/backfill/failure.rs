@@ -20,8 +20,10 @@ pub(super) enum Failure {
     Write(#[from] WriteError),
     #[error("it reads {0}, which failed")]
     InputFailed(String),
-    #[error("the rule reads its own results, so its timestamps cannot be computed together")]
-    ReadsItself,
+    #[error(
+        "its new results keep building on earlier ones before those are corrected: give its rule group an interval of at least 10 s"
+    )]
+    Overtaken,
     #[error("the rule group was deleted")]
     GroupDeleted,
     #[error("the data is still incomplete, because {0}: repeat the backfill later")]

@@ -43,12 +43,13 @@ pub(super) struct Chunk<'a> {
 
 impl Replay {
     /// Steps the rule's alerts through the timestamps of a chunk. Returns their samples of `ALERTS`
-    /// and `ALERTS_FOR_STATE`, and the alerts that have ended and did not fire in the original
-    /// evaluation.
+    /// and `ALERTS_FOR_STATE`. The alerts that have ended, and did not fire in the original
+    /// evaluation, are added to `missed`.
     pub(super) async fn run(
         &mut self,
         chunk: &Chunk<'_>,
-    ) -> Result<(Samples, Vec<Alert>), EvaluationError> {
+        missed: &mut Vec<Alert>,
+    ) -> Result<Samples, EvaluationError> {
         let Steps { start, end, step } = chunk.steps;
         let found = chunk.found_by_time();
         let advance = async |alerts: &mut Vec<Alert>, time| {
@@ -81,8 +82,8 @@ impl Replay {
             }
         };
         let mut samples = Samples::new();
-        let mut missed = Vec::new();
-        let mut missed_bytes = 0;
+        let bytes = |alert: &Alert| alert.labels.bytes() + alert.annotations.bytes();
+        let mut missed_bytes: usize = missed.iter().map(bytes).sum();
         for time in
             (start.as_ms()..=end.as_ms()).step_by(step.as_ms() as usize).map(Timestamp::from_ms)
         {
@@ -91,7 +92,7 @@ impl Replay {
             }
             let ended = alerts.extract_if(.., |alert| alert.state().is_none());
             for alert in ended.filter(|alert| !self.fired.remove(&alert.labels)) {
-                missed_bytes += alert.labels.bytes() + alert.annotations.bytes();
+                missed_bytes += bytes(&alert);
                 if missed_bytes <= MAX_MISSED_BYTES {
                     missed.push(alert);
                 }
@@ -111,7 +112,7 @@ impl Replay {
             yield_now().await;
         }
         self.alerts = Some(alerts);
-        Ok((samples, missed))
+        Ok(samples)
     }
 
     /// The alerts that are active at the end of the replay. `time` is the time of its last

@@ -1,13 +1,15 @@
 //! Fills in the chunks of one rule.
 
+use std::collections::BTreeMap;
+use std::mem::take;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tributary_model::{Labels, METRIC_NAME, SeriesId};
 use tributary_proto::link::Levels;
 use tributary_query::source::{Selection, SeriesSource};
-use tributary_query::{Error, Steps, Value};
+use tributary_query::{Error, RangeSeries, Steps, Value};
 use tributary_selection::{MatchOp, Matcher};
 use tributary_store::TimeRange;
 use tributary_time::{Millis, Timestamp};
@@ -18,7 +20,7 @@ use super::samples::{self, Samples};
 use crate::cluster::backfill::Backfill;
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::definition::{ALERT_STATE, ALERTS_FOR_STATE, Rule};
-use crate::evaluation::{Correction, Gap, Inputs, Oversized, Points};
+use crate::evaluation::{Alert, Correction, Gap, Inputs, MissingData, Oversized, Points, Querier};
 use crate::evaluator::context::{Context, CorrectionRequest};
 use crate::evaluator::outages;
 use crate::evaluator::readiness::{Absent, Waiting};
@@ -29,71 +31,136 @@ pub(super) struct RuleFill<'a> {
     pub(super) scheduled: &'a ScheduledGroup,
     pub(super) rule: &'a Rule,
     /// The other rules with the same name.
-    pub(super) namesakes: Vec<&'a Rule>,
+    namesakes: Vec<&'a Rule>,
     /// Whether the backfill heals an outage.
-    pub(super) heals: bool,
+    heals: bool,
     pub(super) oversized: Oversized,
+    /// The alerts at the end of the last chunk.
     pub(super) replay: Replay,
+    /// When the backfill has last changed the rule's samples.
+    pub(super) written_at: Option<Instant>,
 }
 
-impl RuleFill<'_> {
-    /// Computes and writes one chunk, and returns its number of points. After an error, the call
-    /// can be repeated.
-    pub(super) async fn fill(&mut self, chunk: Steps, is_last: bool) -> Result<usize, Failure> {
+/// What is known of one chunk of a rule while it is computed.
+pub(super) struct Draft {
+    pub(super) chunk: Steps,
+    pub(super) querier: Querier,
+    /// The samples that the shards have, from the timestamp before the chunk on.
+    pub(super) stored: Samples,
+    /// The samples that have been computed so far.
+    pub(super) wanted: Samples,
+    /// The alerts at the last timestamp that was computed.
+    pub(super) replay: Replay,
+    /// The alerts that have ended without having fired at their time.
+    past: Vec<Alert>,
+    missing: BTreeMap<u64, MissingData>,
+}
+
+impl<'a> RuleFill<'a> {
+    pub(super) fn new(
+        context: &'a Context,
+        scheduled: &'a ScheduledGroup,
+        rule: &'a Rule,
+        namesakes: Vec<&'a Rule>,
+        heals: bool,
+    ) -> Self {
+        RuleFill {
+            context,
+            scheduled,
+            rule,
+            namesakes,
+            heals,
+            oversized: Oversized::default(),
+            replay: Replay::default(),
+            written_at: None,
+        }
+    }
+
+    /// Waits for the data of a chunk, and reads what the rule has stored in it.
+    pub(super) async fn begin(&self, chunk: Steps) -> Result<Draft, Failure> {
         let RuleFill { context, scheduled, rule, .. } = *self;
         let absent = self.await_data(chunk.end).await?;
-        // The timestamp before shows which series end at the first one.
-        let steps = Steps { start: chunk.start - chunk.step, ..chunk };
-        let querier = context.backfill_querier(scheduled, &absent);
-        let Value::Matrix(found) = querier.range(&rule.query, steps).await?.value else {
+        // The running backfill has healed the inputs of this rule.
+        let healed = Backfill::default();
+        Ok(Draft {
+            chunk,
+            querier: context.backfill_querier(scheduled, &absent),
+            stored: self.read_stored(with_previous(chunk)).await?,
+            wanted: Samples::new(),
+            replay: self.replay.clone(),
+            past: Vec::new(),
+            missing: outages::missing_data(context, scheduled, [rule], &absent.edges, &healed),
+        })
+    }
+
+    /// Computes all timestamps of a chunk with one range query.
+    pub(super) async fn compute(&self, draft: &mut Draft) -> Result<(), Failure> {
+        let steps = with_previous(draft.chunk);
+        let Value::Matrix(found) = draft.querier.range(&self.rule.query, steps).await?.value else {
             unreachable!("a range query returns a matrix")
         };
-        // A shard may have failed during the query.
-        self.await_data(chunk.end).await?;
-        let mut stored = self.read_stored(steps).await?;
-        let mut replay = self.replay.clone();
-        let mut wanted = match &rule.alerting {
+        self.add(draft, steps, found).await
+    }
+
+    /// Adds the samples for the result of the rule's query. `steps` begin with a timestamp that is
+    /// not computed, but shows which series end at the next one.
+    pub(super) async fn add(
+        &self,
+        draft: &mut Draft,
+        steps: Steps,
+        found: Vec<RangeSeries>,
+    ) -> Result<(), Failure> {
+        let RuleFill { context, scheduled, rule, .. } = *self;
+        let samples = match &rule.alerting {
             None => samples::recorded(rule, found)?,
             Some(alerting) => {
-                // The running backfill has healed the inputs of this rule.
-                let missing = outages::missing_data(
-                    context,
-                    scheduled,
-                    [rule],
-                    &absent.edges,
-                    &Backfill::default(),
-                );
                 let inputs = Inputs {
                     group: &scheduled.group,
-                    time: chunk.end,
-                    querier: &querier,
+                    time: steps.end,
+                    querier: &draft.querier,
                     external: &context.rules.options.external,
-                    missing: &missing,
+                    missing: &draft.missing,
                 };
-                let now = inputs.now();
                 let is_shared = &|labels: &Labels| self.is_shared(labels);
                 let found = &found[..];
-                let stored = &stored;
+                let stored = &draft.stored;
                 let chunk = Chunk { rule, alerting, inputs, steps, found, stored, is_shared };
-                let (samples, past) = replay.run(&chunk).await?;
-                // Once the samples are written, the alerts seem to have fired.
-                self.correct(Correction { past, present: is_last.then(|| replay.present(now)) })
-                    .await?;
-                samples
+                draft.replay.run(&chunk, &mut draft.past).await?
             }
         };
-        for (labels, points) in &mut wanted {
-            samples::finish(points, chunk);
-            let computed = points.len();
-            points.retain(|_, value| self.oversized.admits(&querier, labels, value));
-            if points.len() < computed {
-                // What was recorded of a series that exceeds a limit must not count as vanished.
-                stored.remove(labels);
+        for (labels, points) in samples {
+            draft.wanted.entry(labels).or_default().extend(points);
+        }
+        Ok(())
+    }
+
+    /// Corrects the rule's alerts and samples, and returns the chunk's number of points. After an
+    /// error, the chunk can be computed again.
+    pub(super) async fn finish(
+        &mut self,
+        draft: &mut Draft,
+        is_last: bool,
+    ) -> Result<usize, Failure> {
+        let Draft { chunk, querier, stored, wanted, replay, past, .. } = draft;
+        // A shard may have failed during the queries.
+        self.await_data(chunk.end).await?;
+        if self.rule.alerting.is_some() {
+            let now = chunk.end + self.scheduled.group.query_offset;
+            let present = is_last.then(|| replay.present(now));
+            // Once the samples are written, the alerts seem to have fired.
+            self.correct(Correction { past: take(past), present }).await?;
+        }
+        for (labels, points) in &mut *wanted {
+            samples::finish(points, *chunk);
+            let refused =
+                points.extract_if(.., |_, value| !self.oversized.admits(querier, labels, value));
+            for (time, _) in refused {
+                // What was recorded in place of a sample that exceeds a limit has not vanished.
+                stored.get_mut(labels).and_then(|old| old.remove(&time));
             }
         }
         let points = wanted.values().map(Points::len).sum();
-        self.write(wanted, stored, chunk).await?;
-        self.replay = replay;
+        self.write(take(wanted), take(stored), *chunk).await?;
         Ok(points)
     }
 
@@ -178,7 +245,7 @@ impl RuleFill<'_> {
     }
 
     async fn write(
-        &self,
+        &mut self,
         mut wanted: Samples,
         mut stored: Samples,
         chunk: Steps,
@@ -206,10 +273,16 @@ impl RuleFill<'_> {
         if let Some(position) = context.positions.lock().get_mut(&scheduled.key) {
             position.complete_from = None;
         }
-        if context.rules.cluster.membership().level < Levels::CORRECTIONS {
-            return self.delete_and_store(wanted, stored, chunk).await;
+        if wanted.is_empty() {
+            return Ok(());
         }
-        Ok(context.role.correct(wanted.iter()).await??)
+        let written = if context.rules.cluster.membership().level < Levels::CORRECTIONS {
+            self.delete_and_store(wanted, stored, chunk).await
+        } else {
+            context.role.correct(wanted.iter()).await?.map_err(Failure::Write)
+        };
+        self.written_at = Some(Instant::now());
+        written
     }
 
     /// Writes the `changed` samples without corrections. A series in which one replaces a `stored`
@@ -236,7 +309,7 @@ impl RuleFill<'_> {
         Ok(context.role.store(changed.iter(), Timestamp::MIN, Duration::ZERO).await??)
     }
 
-    fn is_shared(&self, series: &Labels) -> bool {
+    pub(super) fn is_shared(&self, series: &Labels) -> bool {
         self.namesakes.iter().any(|other| other.may_write(series))
     }
 
@@ -248,4 +321,9 @@ impl RuleFill<'_> {
         labels.remove(ALERT_STATE);
         self.rule.alerting.is_some() && wanted.get(&labels).is_some_and(|points| !points.is_empty())
     }
+}
+
+/// A chunk with the timestamp before it.
+pub(super) fn with_previous(chunk: Steps) -> Steps {
+    Steps { start: chunk.start - chunk.step, ..chunk }
 }

@@ -210,7 +210,7 @@ impl<'a> Combiner<'a> {
         self.conflicts += kind.deduplicate(&mut self.points);
         match kind {
             SampleKind::Correction => {
-                self.corrected.extend(self.points.iter().map(|point| point.0))
+                self.corrected.extend(self.points.iter().map(|point| point.0));
             }
             SampleKind::Original if self.corrected.is_empty() => {}
             SampleKind::Original => {
