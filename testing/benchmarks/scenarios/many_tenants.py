@@ -11,6 +11,7 @@ import random
 import re
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from testing.benchmarks.common import print_head, print_row
 from testing.benchmarks.verdicts import Verdicts
@@ -76,23 +77,30 @@ def of_tenant(node, name):
     return node.with_headers({"X-Scope-OrgID": name}, None)
 
 
+def own_lags(core):
+    """For each active tenant that a core evaluates, the seconds by which its next evaluation is overdue."""
+    lines = re.findall(r'^tributary_rule_group_lag_seconds.*file="own.yml".*$', core.self_metrics(), re.M)
+    return {re.search(r'tenant="(.*?)"', line)[1]: float(line.split()[-1]) for line in lines}
+
+
 def active_tenants(core):
-    """The number of active tenants that a core evaluates."""
-    return len(re.findall(r'^tributary_rule_group_lag_seconds.*file="own.yml"', core.self_metrics(), re.M))
+    return len(own_lags(core))
 
 
 def seconds_late_after_kill(cluster, core, names):
-    """Kills a core, and returns how late the latest of the tenants' next evaluations was."""
+    """Kills a core, and returns the seconds from the next timestamp until the last tenant has evaluated it."""
     core.kill()
     due = time.time() // INTERVAL * INTERVAL + INTERVAL
-    survivor = cluster.running()[0]
+    waiting = set(names)
 
-    def has_evaluated(name):
-        [group] = of_tenant(survivor, name).api("rules", **{"file[]": "own.yml"})["data"]["groups"]
-        return seconds_of(group["lastEvaluation"]) >= due
+    def have_all_evaluated():
+        # Such a lag belongs to a later timestamp. Asking for each tenant's rules would itself take seconds.
+        most = time.time() - due - 1
+        for survivor in cluster.running():
+            waiting.difference_update(name for name, lag in own_lags(survivor).items() if max(lag, 0) < most)
+        return not waiting
 
-    for name in names:
-        eventually(lambda name=name: has_evaluated(name), 300)
+    eventually(have_all_evaluated, 300, every=1)
     return time.time() - due
 
 
@@ -116,8 +124,8 @@ def main(options, directory, running):
     cluster.settle()
     names = [f"team-{number}" for number in range(options.tenants)]
     active = names[: options.active]
-    for name in names:
-        cluster.apply_tenant(name)
+    with ThreadPoolExecutor(8) as threads:
+        list(threads.map(cluster.apply_tenant, names))
     write_file(cluster.cores[0].directory, "own.yml", {"groups": [RULES]})
     for name in active:
         cluster.cores[0].ctl("rule", "apply", "own.yml", "--tenant", name)
