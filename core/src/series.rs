@@ -63,6 +63,16 @@ impl ClusterFacts for Facts {
         metadata.feed(edge)
     }
 
+    fn missing_feed(
+        &self,
+        tenant: &Tenant,
+        edge: EdgeId,
+        watermark: Timestamp,
+        from: Timestamp,
+    ) -> Arc<Feed> {
+        self.rules.handovers(tenant).missing(edge, watermark, self.feed(edge), from)
+    }
+
     fn recorded_from(&self, tenant: &Tenant, matchers: &[Matcher]) -> Option<Vec<Vec<Matcher>>> {
         self.rules.recorded_from(tenant, matchers)
     }

@@ -6,7 +6,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tributary_model::codec::Reader;
-use tributary_model::{Family, Feed, FeedKind, Field, Group, Labels, Naming, SampleRow};
+use tributary_model::{
+    Family, Feed, FeedKind, Field, Group, JOB, Labels, METRIC_NAME, MetricNames, Naming, SampleRow,
+    Tenant,
+};
 use tributary_otlp::{GroupIndex, GroupNumber, GroupTable};
 use tributary_time::Millis;
 
@@ -68,10 +71,13 @@ impl FeedTracker {
                 Field::External(_) | Field::Label(_) => labels.push((naming.label(field), value)),
                 _ => {}
             });
-            let kind = if family == Ok(Family::Otlp) { FeedKind::Samples } else { FeedKind::Spans };
             let labels: Vec<_> =
                 labels.iter().map(|(name, value)| (name.as_str(), *value)).collect();
-            if state.feed.add(group.tenant, kind, &labels) {
+            let has_grown = match family {
+                Ok(Family::Otlp) => add_samples(&mut state.feed, group.tenant, labels),
+                _ => state.feed.add(group.tenant, FeedKind::Spans, &labels),
+            };
+            if has_grown {
                 self.note_change(state);
             }
         }
@@ -86,7 +92,7 @@ impl FeedTracker {
         let mut labels = Vec::new();
         Labels::read(&mut Reader::new(row.labels), |name, value| labels.push((name, value)))
             .expect("the labels of a row were checked");
-        if state.feed.add(row.tenant, FeedKind::Samples, &labels) {
+        if add_samples(&mut state.feed, row.tenant, labels) {
             self.note_change(state);
         }
     }
@@ -133,6 +139,19 @@ impl FeedTracker {
     }
 }
 
+/// Adds a series that is not made from spans here, and returns whether the feed has changed.
+fn add_samples(feed: &mut Feed, tenant: &Tenant, mut labels: Vec<(&str, &str)>) -> bool {
+    let get = |label| labels.iter().find(|(name, _)| *name == label).map(|(_, value)| *value);
+    // The label reveals the span metrics under a tenant's own names.
+    let is_old = get("span_kind").is_some()
+        || get(METRIC_NAME).is_some_and(|name| MetricNames::default().naming_of(name).is_some());
+    let in_job = get(JOB).map(|job| job.split_once('/').map_or(job, |(_, service)| service));
+    let service = get(Feed::SERVICE).or(get("service")).or(in_job).unwrap_or_default();
+    let (mark, service) = if is_old { ("true", service) } else { ("", "") };
+    labels.splice(..0, [(Feed::IS_OLD, mark), (Feed::OLD_SERVICE, service)]);
+    feed.add(tenant, FeedKind::Samples, &labels)
+}
+
 impl State {
     fn new(max_lag: Option<Millis>) -> Self {
         let mut feed = Feed::default();
@@ -144,7 +163,6 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use tributary_model::Tenant;
     use tributary_model::codec::Writer;
 
     use super::*;
@@ -167,6 +185,22 @@ mod tests {
         let series = feed.series(&Tenant::default(), FeedKind::Spans);
         let services = series.flat_map(|series| series.get(Feed::SERVICE).unwrap());
         Some((services.map(String::as_str).collect::<Vec<_>>().join(" "), report.is_replacement))
+    }
+
+    #[test]
+    fn span_metrics_of_another_system_are_marked_with_their_services() {
+        let tenant = Tenant::default();
+        let mut feed = Feed::default();
+        for (name, label, value) in [
+            ("node_load1", "service_name", "node"),
+            ("traces_spanmetrics_calls_total", "service", "cart"),
+            ("traces_span_metrics_duration_milliseconds_bucket", "job", "shop/pay"),
+        ] {
+            add_samples(&mut feed, &tenant, vec![(METRIC_NAME, name), (label, value)]);
+        }
+        let values = |label| feed.values(&tenant, FeedKind::Samples, label);
+        assert_eq!(values(Feed::IS_OLD), Some(["", "true"].into()));
+        assert_eq!(values(Feed::OLD_SERVICE), Some(["", "cart", "pay"].into()));
     }
 
     #[tokio::test(start_paused = true)]

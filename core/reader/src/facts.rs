@@ -35,6 +35,16 @@ pub trait ClusterFacts: Send + Sync {
     /// What an edge may have sent lately.
     fn feed(&self, edge: EdgeId) -> Arc<Feed>;
 
+    /// What a tenant may lack of an edge that is late with this watermark, in the time after `from`.
+    /// That is its feed without the series that other edges had taken over by then.
+    fn missing_feed(
+        &self,
+        tenant: &Tenant,
+        edge: EdgeId,
+        watermark: Timestamp,
+        from: Timestamp,
+    ) -> Arc<Feed>;
+
     /// The selectors from which rules compute the series of a selector. `None` if no rule writes
     /// these series.
     fn recorded_from(&self, tenant: &Tenant, matchers: &[Matcher]) -> Option<Vec<Vec<Matcher>>>;

@@ -68,6 +68,10 @@ impl ClusterFacts for FixedFacts {
         Arc::clone(&self.feed)
     }
 
+    fn missing_feed(&self, _: &Tenant, _: EdgeId, _: Timestamp, _: Timestamp) -> Arc<Feed> {
+        Arc::clone(&self.feed)
+    }
+
     fn recorded_from(&self, _: &Tenant, _: &[Matcher]) -> Option<Vec<Vec<Matcher>>> {
         None
     }

@@ -36,6 +36,7 @@ pub mod unit_test;
 
 pub use cluster::alertmanager_target::{AlertmanagerClient, AlertmanagerTarget};
 pub use cluster::backfill::{Backfill, Outages, RuleFilter};
+pub use cluster::handovers::TenantHandovers;
 pub use cluster::health::RulesHealth;
 pub use cluster::remote_write_target::{RemoteWriteClient, RemoteWriteTarget};
 pub use cluster::rule_file::BUILT_IN;

@@ -54,6 +54,11 @@ impl Feed {
     pub const MAX_BYTES: usize = 48 << 10;
     /// The label under which the services of spans are listed, whatever their label is called.
     pub const SERVICE: &str = "service_name";
+    /// A label that an edge adds to its samples here. It is `true` for old series, which are the span
+    /// metrics of another system. Their names cannot tell that, since many names are not listed.
+    pub const IS_OLD: &str = "__is_old__";
+    /// The label with the services of old series, in the same way.
+    pub const OLD_SERVICE: &str = "__old_service__";
 
     /// Returns the feed that is assumed for an edge that reports none, such as one of release
     /// 0.1.0.
@@ -142,6 +147,33 @@ impl Feed {
             }
         }
         feed
+    }
+
+    /// The feed of the same edge without any series.
+    #[must_use]
+    pub fn emptied(&self) -> Feed {
+        Feed { max_lag: self.max_lag, ..Feed::default() }
+    }
+
+    /// Takes the spans of some services of a tenant out of the feed. That has no effect if it does not
+    /// list the services.
+    pub fn remove_services(&mut self, tenant: &Tenant, is_removed: impl Fn(&str) -> bool) {
+        let Some(series) = self.tenants.get_mut(tenant) else { return };
+        series.0[FeedKind::Spans as usize].take_if(|spans| {
+            Arc::make_mut(spans).0.get_mut(Self::SERVICE).is_some_and(|services| {
+                services.retain(|service| !is_removed(service));
+                services.is_empty()
+            })
+        });
+    }
+
+    /// The values that a label has in a tenant's series of one kind. `None` if it may have any.
+    pub fn values(&self, tenant: &Tenant, kind: FeedKind, label: &str) -> Option<BTreeSet<&str>> {
+        let mut values = BTreeSet::new();
+        for series in self.series(tenant, kind) {
+            values.extend(series.get(label)?.iter().map(String::as_str));
+        }
+        Some(values)
     }
 
     /// Whether the edge could begin to send series for a tenant, even if it has sent none so far.
@@ -252,6 +284,11 @@ impl LabelValues {
     /// Returns the values that a label has in these series, or `None` if it may have any value.
     pub fn get(&self, label: &str) -> Option<&BTreeSet<String>> {
         self.0.get(label)
+    }
+
+    /// The labels that are listed, with their values.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &BTreeSet<String>)> {
+        self.0.iter().map(|(label, values)| (label.as_str(), values))
     }
 
     /// Starts a set with its first series, which decides which labels are listed.

@@ -62,6 +62,9 @@ impl Levels {
     pub const SHARED_EVALUATION: u32 = 3;
     /// From this level on, a backfill replaces recorded samples without a delete (decision 0141).
     pub const CORRECTIONS: u32 = 3;
+    /// From this level on, nothing waits for a dead edge whose traffic other edges have taken over
+    /// (decision 0142).
+    pub const HANDOVERS: u32 = 3;
 
     /// The level at which an edge with these levels and a cluster of `level` talk to each other.
     pub fn edge_level_in(self, level: u32) -> u32 {

@@ -1,7 +1,7 @@
 //! The status of the cluster: each core reports on its own replicas, and the core that was asked
 //! unites the reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use tributary_admin_proto::{
 };
 use tributary_metadata::{DataLoss, Departure, RaftGroupId, id_text, newest_level};
 use tributary_model::Tenant;
-use tributary_proto::ShardId;
 use tributary_proto::link::Status;
+use tributary_proto::{EdgeId, ShardId};
 use tributary_raft::{Cluster, ReplicationError};
 use tributary_rules::{Rules, RulesHealth};
 use tributary_store::{EntryId, ShardFailure};
@@ -27,7 +27,7 @@ use tributary_tls::pki::PeerName;
 use super::backup::{backup_status, backup_warnings};
 use super::divergence::Divergence;
 use super::edge_reports::EdgeReports;
-use super::gray_failures::{about_past_revert, gray_failure_warnings};
+use super::gray_failures::{about_edges, about_past_revert, gray_failure_warnings};
 use super::readiness::{is_heard, reason_not_ready};
 use super::warnings::{about_configuration, warnings};
 use crate::disk::DiskMonitor;
@@ -102,6 +102,10 @@ impl ClusterStatus {
 
     pub(super) fn diverged_raft_groups(&self) -> usize {
         self.divergence.count()
+    }
+
+    pub(super) fn replaced_edges(&self) -> BTreeSet<EdgeId> {
+        self.rules.replaced_edges()
     }
 
     /// The status of the backup. `None` if no core has a backup URL.
@@ -282,6 +286,7 @@ impl ClusterStatus {
         status.warnings = warnings(&self.cluster, &status);
         let diverged = self.divergence.cores();
         status.warnings.extend(gray_failure_warnings(&self.cluster, &status, &diverged));
+        status.warnings.extend(about_edges(&self.cluster, &status, &self.replaced_edges()));
         let first_hand = reports.into_values().flatten().flat_map(|report| report.warnings);
         status.warnings.extend(first_hand);
         status.warnings.extend(backup_warnings(&metadata, self.cluster.now(), &status.cores));

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tributary_admin_proto::json::name;
 use tributary_admin_proto::{CoreStatus, StatusResponse};
 use tributary_model::rfc3339;
+use tributary_proto::EdgeId;
 use tributary_raft::Cluster;
 use tributary_runtime::MAX_CLOCK_OFFSET;
 use tributary_time::Millis;
@@ -24,7 +25,7 @@ const REVERT_WARNING: Duration = Duration::from_secs(15 * 60);
 /// The most edges that one warning names.
 const MAX_NAMED_EDGES: usize = 5;
 
-/// The warnings about links, slow cores, clocks, rules, diverged replicas and edges. `diverged` has
+/// The warnings about links, slow cores, clocks, rules and diverged replicas. `diverged` has
 /// the ids of the cores whose replicas differ from the others.
 pub(super) fn gray_failure_warnings(
     cluster: &Cluster,
@@ -58,7 +59,6 @@ pub(super) fn gray_failure_warnings(
         name(status, node)
     )));
     warnings.extend(about_deletion(cluster, status));
-    warnings.extend(about_edges(cluster, status));
     warnings
 }
 
@@ -131,9 +131,14 @@ fn about_deletion(cluster: &Cluster, status: &StatusResponse) -> Option<String> 
     ))
 }
 
-fn about_edges(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
+/// The warnings about edges that are late, have wrong clocks, or were `replaced` by new data folders.
+pub(super) fn about_edges(
+    cluster: &Cluster,
+    status: &StatusResponse,
+    replaced: &BTreeSet<EdgeId>,
+) -> Vec<String> {
     let metadata = cluster.metadata();
-    let late = edge_lags(cluster).into_iter().filter(|(_, lag)| *lag > MAX_EDGE_LAG);
+    let late = edge_lags(cluster, replaced).into_iter().filter(|(_, lag)| *lag > MAX_EDGE_LAG);
     let late = late.map(|((name, _), lag)| format!("{name} by {} s", lag.as_secs()));
     let connected = status.edges.iter().filter(|edge| edge.is_connected);
     let wrong_clocks = connected.filter_map(|edge| {
@@ -141,12 +146,18 @@ fn about_edges(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
         Some(format!("{name} is {}", wrong_by(Millis::from_ms(edge.clock_offset_ms?))?))
     });
     let late = short_list(late.collect()).map(|edges| format!(
-        "some edges are late, so queries and rules lack their latest counts ({edges}): check that they run and reach the cores, or remove them with 'tributary ctl edge remove'"
+        "some edges are late, so queries and rules lack their latest counts, and the alerts that they feed are held ({edges}): check that they run and reach the cores, or remove them with 'tributary ctl edge remove'"
     ));
     let wrong_clocks = short_list(wrong_clocks.collect()).map(|edges| {
         format!("the clocks of some edges are wrong ({edges}): check their time synchronisation")
     });
-    late.into_iter().chain(wrong_clocks).collect()
+    let replaced = replaced.iter().filter_map(|id| {
+        Some(format!("{id} of {}", metadata.edges.get(&id.to_string())?.name.short()))
+    });
+    let replaced = short_list(replaced.collect()).map(|folders| format!(
+        "some edges have a new data folder, and the earlier one has not sent its last counts ({folders}): queries of that time warn until you run 'tributary ctl edge remove' with its id"
+    ));
+    [late, replaced, wrong_clocks].into_iter().flatten().collect()
 }
 
 /// Lists the first items, and counts the others. Returns `None` if there are none.

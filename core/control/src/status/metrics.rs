@@ -45,7 +45,7 @@ impl NodeMetrics<'_> {
     /// The metrics about edges, the clocks of other cores, the rollout and losses.
     pub(crate) fn collect(&self) -> Vec<Metric> {
         let now = self.cluster.now();
-        let lags = edge_lags(self.cluster).into_iter();
+        let lags = edge_lags(self.cluster, &self.status.replaced_edges()).into_iter();
         let mut metrics: Vec<_> = lags
             .map(|((name, region), lag)| EDGE_LAG.with_value(&[&name, &region], lag.as_secs_f64()))
             .collect();

@@ -172,11 +172,12 @@ impl Tracks {
     /// `present`.
     pub(super) fn add_step(&mut self, start: Timestamp, present: Timestamp, gaps: &[Gap]) {
         let end = start + STEP;
-        let gaps: Vec<_> = gaps.iter().filter(|gap| gap.overlaps(start, end)).collect();
-        let lacks_spans = |slice: &&Slice| {
-            gaps.iter().any(|gap| slice.region.as_ref().is_some_and(|region| gap.affects(region)))
-        };
-        let incomplete: Vec<_> = self.slices.keys().filter(lacks_spans).collect();
+        let mut incomplete = Vec::new();
+        for gap in gaps.iter().filter(|gap| gap.overlaps(start, end)) {
+            let is_affected =
+                |slice: &&Slice| slice.region.as_ref().is_some_and(|region| gap.affects(region));
+            incomplete.extend(self.slices.keys().filter(is_affected).map(|slice| (gap, slice)));
+        }
         let mut requests = 0.0;
         for (target, target_tracks) in &mut self.by_target {
             for Sliced { slice, track, waiting, next_start, delay } in target_tracks {
@@ -186,7 +187,9 @@ impl Tracks {
                 *next_start = end;
                 let cell = waiting.pop_if(|cell| cell.start == start);
                 let mut totals = cell.as_ref().map(Cell::totals).unwrap_or_default();
-                let is_complete = !incomplete.iter().any(|other| slice.contains(other));
+                let is_complete = !incomplete
+                    .iter()
+                    .any(|(gap, other)| slice.contains(other) && gap.may_lack(target.service()));
                 if slice.region.is_some() {
                     requests += if target.is_service() { totals.requests } else { 0.0 };
                 } else if !is_complete {

@@ -140,12 +140,19 @@ fn read_revision(proto::Revision { at_ms, text }: proto::Revision) -> Revision {
     Revision { at: Timestamp::from_ms(at_ms), text }
 }
 
-fn write_gap(Gap { region, since, until }: Gap) -> proto::Gap {
-    proto::Gap { region, since_ms: since.as_ms(), until_ms: until.as_ms() }
+fn write_gap(Gap { region, since, until, services }: Gap) -> proto::Gap {
+    let services = services.into_iter().flatten().collect();
+    proto::Gap { region, since_ms: since.as_ms(), until_ms: until.as_ms(), services }
 }
 
-fn read_gap(proto::Gap { region, since_ms, until_ms }: proto::Gap) -> Gap {
-    Gap { region, since: Timestamp::from_ms(since_ms), until: Timestamp::from_ms(until_ms) }
+fn read_gap(proto::Gap { region, since_ms, until_ms, services }: proto::Gap) -> Gap {
+    let services = (!services.is_empty()).then(|| services.into_iter().collect());
+    Gap {
+        region,
+        since: Timestamp::from_ms(since_ms),
+        until: Timestamp::from_ms(until_ms),
+        services,
+    }
 }
 
 fn write_symptom(symptom: &Symptom) -> proto::Symptom {
@@ -325,7 +332,7 @@ mod tests {
             requests: [(at(3), 4.0)].into(),
             checked_at: at(5),
             pending: [at(6)].into(),
-            gaps: vec![Gap { region: "a".into(), since: at(7), until: at(8) }],
+            gaps: vec![Gap { region: "a".into(), since: at(7), until: at(8), services: None }],
             problem: "b".into(),
         };
         assert_eq!(Progress::from_message(progress.to_message()), progress);

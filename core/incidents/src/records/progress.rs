@@ -17,6 +17,8 @@ pub(super) const RECENT: Millis = Millis::from_hours(3);
 /// The largest number of periods with possibly missing spans that are remembered. The oldest are
 /// forgotten first.
 const MAX_GAPS: usize = 200;
+/// The most bytes of the names of services in all gaps. The earlier gaps then concern all services.
+const MAX_SERVICE_BYTES: usize = 64 << 10;
 
 /// How far a tenant's data has been examined for incidents. It is stored with the records.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -72,21 +74,29 @@ impl Progress {
         let pending = hours
             .chunk_by(|hour, next| *hour + Millis::HOUR == *next)
             .map(|chunk| [chunk[0], self.examined_to.min(chunk[chunk.len() - 1] + Millis::HOUR)]);
-        let gaps = self.gaps.iter().filter(|gap| gap.overlaps(period.start, period.end));
+        // The API does not show the services, by which the gaps of a region may differ.
+        let mut whole = Progress::default();
+        for gap in self.gaps.iter().filter(|gap| gap.overlaps(period.start, period.end)) {
+            whole.add_gap(Gap { region: gap.region.clone(), services: None, ..*gap });
+        }
         let if_set = |time: Timestamp| (time > Timestamp::EPOCH).then_some(time.as_ms());
         Examination {
             examined_from: self.examined_from.as_ms(),
             examined_to: if_set(self.examined_to),
             checked_at: if_set(self.checked_at),
             pending: pending.map(|ends| ends.map(Timestamp::as_ms)).collect(),
-            missing_data: gaps.cloned().collect(),
+            missing_data: whole.gaps,
             problem: (!self.problem.is_empty()).then(|| self.problem.clone()),
         }
     }
 
     pub(super) fn add_gap(&mut self, new: Gap) {
+        let bytes = |gap: &Gap| gap.services.iter().flatten().map(String::len).sum::<usize>();
+        let is_too_large =
+            self.gaps.iter().chain([&new]).map(bytes).sum::<usize>() > MAX_SERVICE_BYTES;
         let continues = |gap: &&mut Gap| {
             gap.region == new.region
+                && (gap.services == new.services || gap.services.is_none() && is_too_large)
                 && gap.overlaps(new.since - Millis::ONE, new.until + Millis::ONE)
         };
         match self.gaps.iter_mut().rfind(continues) {
@@ -95,6 +105,11 @@ impl Progress {
         }
         if self.gaps.len() > MAX_GAPS {
             self.gaps.remove(0);
+        }
+        let mut later_bytes = 0;
+        for gap in self.gaps.iter_mut().rev() {
+            later_bytes += bytes(gap);
+            gap.services.take_if(|_| later_bytes > MAX_SERVICE_BYTES);
         }
     }
 

@@ -278,7 +278,12 @@ impl Watcher {
         if self.progress.has_data() {
             from = counted_to.clamp(present - MAX_CATCH_UP, latest);
             if present - examined_to > DOWNTIME {
-                let gap = Gap { region: String::new(), since: examined_to, until: present };
+                let gap = Gap {
+                    region: String::new(),
+                    since: examined_to,
+                    until: present,
+                    services: None,
+                };
                 self.progress.add_gap(gap);
             }
         }

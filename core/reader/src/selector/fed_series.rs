@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tributary_model::{Feed, FeedKind, LabelValues, METRIC_NAME, Tenant};
+use tributary_model::{Feed, FeedKind, JOB, LabelValues, METRIC_NAME, Naming, Tenant};
 use tributary_selection::Matcher;
 
-use super::Selector;
+use super::{LE, Selector};
 
 /// The series of one kind in an edge's feed, of which a selector may read some.
 #[derive(Clone, Debug)]
@@ -15,31 +15,44 @@ pub struct FedSeries {
     values: Arc<LabelValues>,
     /// The label that has the service.
     service: String,
+    /// For old series, the labels that a query shows otherwise than they are stored.
+    converted: Option<[String; 6]>,
 }
 
 impl FedSeries {
     /// Returns the series of a feed that a selector may read. There are none if the edge does not
     /// feed it.
     pub fn select(feed: &Feed, tenant: &Tenant, selector: &Selector) -> Vec<Self> {
+        let Naming { service, span_name, kind, status, .. } = &selector.naming;
+        let new = |kind, values: &Arc<LabelValues>, service: &str| FedSeries {
+            kind,
+            values: Arc::clone(values),
+            service: service.into(),
+            converted: None,
+        };
         let mut selected = Vec::new();
-        for (kind, service) in [
-            (FeedKind::Spans, selector.naming.service.as_str()),
-            (FeedKind::Samples, Feed::SERVICE),
-        ] {
-            for values in feed.series(tenant, kind) {
-                let may_have_name = match kind {
-                    FeedKind::Spans => selector.reads_spans(),
-                    FeedKind::Samples => {
-                        selector.delta_sources().otlp_deltas || values.get(METRIC_NAME).is_some()
-                    }
-                };
-                let series = FedSeries { kind, values: values.clone(), service: service.into() };
-                if may_have_name && selector.matchers.iter().all(|one| series.may_match(one)) {
-                    selected.push(series);
-                }
+        if selector.reads_spans() {
+            let spans = feed.series(tenant, FeedKind::Spans);
+            selected.extend(spans.map(|values| new(FeedKind::Spans, values, service)));
+        }
+        for values in feed.series(tenant, FeedKind::Samples) {
+            if selector.delta_sources().otlp_deltas || values.get(METRIC_NAME).is_some() {
+                selected.push(new(FeedKind::Samples, values, Feed::SERVICE));
+            }
+            let has_old = values.get(Feed::IS_OLD).is_some_and(|marks| marks.contains("true"));
+            if has_old && selector.may_have_old_series() {
+                let converted =
+                    Some([METRIC_NAME, span_name, kind, status, LE, JOB].map(String::from));
+                selected.push(FedSeries { converted, ..new(FeedKind::Samples, values, service) });
             }
         }
+        selected.retain(|series| selector.matchers.iter().all(|one| series.may_match(one)));
         selected
+    }
+
+    /// Whether these are old series, which are the span metrics of another system.
+    pub fn is_old(&self) -> bool {
+        self.converted.is_some()
     }
 
     /// Whether one of the series may have this label.
@@ -53,6 +66,11 @@ impl FedSeries {
     }
 
     fn values_of(&self, label: &str) -> Option<&BTreeSet<String>> {
-        self.values.get(if label == self.service { Feed::SERVICE } else { label })
+        match &self.converted {
+            None if label == self.service => self.values.get(Feed::SERVICE),
+            Some(_) if label == self.service => self.values.get(Feed::OLD_SERVICE),
+            Some(converted) if converted.iter().any(|name| name == label) => None,
+            _ => self.values.get(label),
+        }
     }
 }

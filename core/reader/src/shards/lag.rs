@@ -10,7 +10,7 @@
 
 use std::cell::LazyCell;
 
-use tributary_model::{Tenant, rfc3339};
+use tributary_model::{Feed, Tenant, rfc3339};
 use tributary_proto::EdgeId;
 use tributary_query::source::MAX_HOLD;
 use tributary_query::{Warning, WarningKind};
@@ -40,7 +40,8 @@ impl Lag<'_> {
         let mut complete_to = self.watermarks.complete_to;
         for (&edge, &watermark) in &self.watermarks.overdue {
             let is_awaited = watermark >= self.end
-                || (watermark >= self.now - MAX_HOLD && self.feeds(edge, self.selector));
+                || (watermark >= self.now - MAX_HOLD
+                    && self.feeds(&self.facts.feed(edge), self.selector));
             if is_awaited {
                 complete_to = complete_to.min(Some(watermark));
             }
@@ -49,28 +50,30 @@ impl Lag<'_> {
     }
 
     /// The warnings about the edges whose data the result lacks, directly or through the rules that
-    /// have recorded its series.
-    pub(super) fn warnings(&self, views: &Views) -> Vec<Warning> {
+    /// have recorded its series. The result reads the data after `start`.
+    pub(super) fn warnings(&self, start: Timestamp, views: &Views) -> Vec<Warning> {
         let recorded_from = LazyCell::new(|| {
             let sources = self.facts.recorded_from(self.tenant, &self.selector.matchers)?;
             Some(sources.iter().map(|matchers| Selector::new(matchers, views)).collect::<Vec<_>>())
         });
-        let feeds_rules = |edge| {
+        let feeds_rules = |feed: &Feed| {
             let sources = recorded_from.as_ref()?;
-            Some(sources.iter().any(|source| self.feeds(edge, source)))
+            Some(sources.iter().any(|source| self.feeds(feed, source)))
         };
         let mut warnings = Vec::new();
         let mut unhealed = self.facts.unhealed_outages(self.tenant);
         for (&edge, &watermark) in &self.watermarks.overdue {
             if watermark < self.end.min(self.now - MAX_HOLD) {
                 unhealed.remove(&edge);
-                if feeds_rules(edge).unwrap_or_else(|| self.feeds(edge, self.selector)) {
+                let feed = self.facts.missing_feed(self.tenant, edge, watermark, start);
+                if feeds_rules(&feed).unwrap_or_else(|| self.feeds(&feed, self.selector)) {
                     warnings.push(self.late_edge(edge, watermark));
                 }
             }
         }
         for (edge, from) in unhealed {
-            if from <= self.end && feeds_rules(edge) == Some(true) {
+            let feed = || self.facts.missing_feed(self.tenant, edge, Timestamp::MIN, start);
+            if from <= self.end && feeds_rules(&feed()) == Some(true) {
                 let text = format!(
                     "edge {} was late: its data since {} is missing from this answer until the rules are evaluated again",
                     self.facts.edge_name(edge),
@@ -82,8 +85,8 @@ impl Lag<'_> {
         warnings
     }
 
-    fn feeds(&self, edge: EdgeId, selector: &Selector) -> bool {
-        !FedSeries::select(&self.facts.feed(edge), self.tenant, selector).is_empty()
+    fn feeds(&self, feed: &Feed, selector: &Selector) -> bool {
+        !FedSeries::select(feed, self.tenant, selector).is_empty()
     }
 
     fn late_edge(&self, edge: EdgeId, watermark: Timestamp) -> Warning {
@@ -105,7 +108,7 @@ mod tests {
     use std::collections::BTreeSet;
     use std::sync::Arc;
 
-    use tributary_model::{Feed, FeedKind, MetricNames};
+    use tributary_model::{FeedKind, MetricNames};
     use tributary_proto::{BootId, ProducerId};
     use tributary_query::parse_selector;
     use tributary_store::Completeness;
@@ -125,6 +128,8 @@ mod tests {
         let shop = Tenant::new("shop").unwrap();
         feed.add(&shop, FeedKind::Spans, &[("region", "far"), (Feed::SERVICE, "pay")]);
         feed.add(&shop, FeedKind::Samples, &[("__name__", "up"), ("job", "node")]);
+        let old = [(Feed::IS_OLD, "true"), (Feed::OLD_SERVICE, "pay"), ("region", "far")];
+        feed.add(&Tenant::new("moving").unwrap(), FeedKind::Samples, &old);
         let producer = |edge| ProducerId { edge: EdgeId([edge; 16]), boot: BootId([0; 8]) };
         let live = [
             (producer(1), NOW - Millis::from_secs(5)),
@@ -142,7 +147,10 @@ mod tests {
             selector: &Selector::new(&parse_selector(selector).unwrap(), &views),
             end,
         };
-        ((NOW - lag.complete_to().unwrap()).as_secs(), !lag.warnings(&views).is_empty())
+        (
+            (NOW - lag.complete_to().unwrap()).as_secs(),
+            !lag.warnings(Timestamp::EPOCH, &views).is_empty(),
+        )
     }
 
     #[test]
@@ -155,6 +163,9 @@ mod tests {
             ("shop", "up{region='any'}".into(), fed),
             ("shop", "traces_service_graph_request_total{client='pay'}".into(), fed),
             ("shop", "DEPLOYMENTS".into(), fed),
+            ("moving", format!("{CALLS}{{service_name='pay', span_name='any'}}"), fed),
+            ("moving", format!("{CALLS}{{service_name='cart'}}"), other),
+            ("moving", format!("{CALLS}{{region='near'}}"), other),
             ("bank", CALLS.into(), other),
             ("shop", format!("{CALLS}{{region='near'}}"), other),
             ("shop", format!("{CALLS}{{service_name!='pay'}}"), other),

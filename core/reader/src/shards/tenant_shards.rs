@@ -120,7 +120,7 @@ impl TenantShards {
         let mut warnings: Vec<_> = seen.warnings.iter().cloned().collect();
         drop(seen);
         warnings.extend(self.environment.facts.losses(&self.tenant, range));
-        warnings.extend(self.lag(&open, selector, range.to).warnings(&self.views));
+        warnings.extend(self.lag(&open, selector, range.to).warnings(range.from, &self.views));
         warnings
     }
 

@@ -55,11 +55,13 @@ pub(crate) enum Kind {
     /// The outages of edges that a tenant's rules still have to heal. The name in its key is empty,
     /// except in the copy for paused rules.
     Outages,
+    /// What other edges have taken over from dead ones.
+    Handovers,
 }
 
 impl Kind {
     /// The kinds of the documents that an evaluator saves for its tenant.
-    pub(crate) const STATES: [Kind; 7] = [
+    pub(crate) const STATES: [Kind; 8] = [
         Kind::Group,
         Kind::Backfill,
         Kind::Healing,
@@ -67,6 +69,7 @@ impl Kind {
         Kind::Incident,
         Kind::Examination,
         Kind::Outages,
+        Kind::Handovers,
     ];
 
     pub(crate) fn key(self, tenant: &Tenant, name: &str) -> Key {
@@ -116,6 +119,7 @@ impl Kind {
             Kind::Incident => "incident/",
             Kind::Examination => "examination/",
             Kind::Outages => "outages/",
+            Kind::Handovers => "handovers/",
         }
     }
 }

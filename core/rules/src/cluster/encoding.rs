@@ -8,6 +8,7 @@ use tributary_time::{Millis, Timestamp};
 
 use super::backfill::{Backfill, Outages, RuleFilter};
 use super::document::Document;
+use super::handovers::{Handover, Handovers};
 use super::remote_write_target::TargetPosition;
 use crate::evaluation::{Alert, AlertPhase, Gap, GroupState, RuleState};
 use crate::slo::Thresholds;
@@ -168,6 +169,37 @@ impl Document for Outages {
         outages
             .filter_map(|(edge, from_ms)| Some((edge.parse().ok()?, Timestamp::from_ms(from_ms))))
             .collect()
+    }
+}
+
+impl Document for Handovers {
+    type Message = proto::Handovers;
+
+    fn to_message(&self) -> Self::Message {
+        let by_edge = self.iter().map(|(edge, Handover { watermark, replaced_at, services })| {
+            let services = services.iter().map(|(name, since)| (name.clone(), since.as_ms()));
+            let handover = proto::Handover {
+                watermark_ms: watermark.as_ms(),
+                replaced_ms: replaced_at.map(Timestamp::as_ms),
+                since_ms_by_service: services.collect(),
+            };
+            (edge.to_string(), handover)
+        });
+        proto::Handovers { by_edge: by_edge.collect() }
+    }
+
+    fn from_message(message: Self::Message) -> Self {
+        let by_edge = message.by_edge.into_iter().filter_map(|(edge, handover)| {
+            let proto::Handover { watermark_ms, replaced_ms, since_ms_by_service } = handover;
+            let services = since_ms_by_service.into_iter();
+            let handover = Handover {
+                watermark: Timestamp::from_ms(watermark_ms),
+                replaced_at: replaced_ms.map(Timestamp::from_ms),
+                services: services.map(|(name, ms)| (name, Timestamp::from_ms(ms))).collect(),
+            };
+            Some((edge.parse().ok()?, handover))
+        });
+        by_edge.collect()
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod core_report;
 pub(crate) mod dependencies;
 pub(crate) mod document;
 mod encoding;
+pub(crate) mod handovers;
 pub(crate) mod health;
 pub(crate) mod incidents;
 pub(crate) mod lineages;
@@ -164,6 +165,7 @@ pub struct Rules {
     pub(crate) report: Mutex<health::EvaluatorReport>,
     catalogue: Mutex<Arc<Catalogue>>,
     parsed_files: loading::ParsedFiles,
+    decoded_handovers: handovers::DecodedHandovers,
     /// The slots of [`Rules::admit`].
     requests: Budget<Tenant>,
     /// [`Options::crash`] with the lane that has caused it, until the cluster knows of it.
@@ -186,6 +188,7 @@ impl Rules {
             report: Mutex::default(),
             catalogue: Mutex::default(),
             parsed_files: Default::default(),
+            decoded_handovers: Default::default(),
             change_locks: Mutex::default(),
         })
     }

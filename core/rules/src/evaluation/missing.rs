@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tributary_model::Labels;
+use tributary_model::{Labels, rfc3339};
 use tributary_query::Source;
 use tributary_reader::FedSeries;
 use tributary_time::{Millis, Timestamp};
@@ -26,6 +26,8 @@ pub(crate) struct LateEdge {
     pub(crate) name: String,
     /// The first time for which data is missing.
     pub(crate) watermark: Timestamp,
+    /// The time from which on results no longer lack the edge, because others have taken over.
+    pub(crate) until: Timestamp,
     /// How far beyond the watermark the rule's results may still reflect the edge's last data: the
     /// edge's usual lag, plus the delay of the rules in between.
     pub(crate) reach: Millis,
@@ -41,7 +43,7 @@ impl MissingData {
         let edges = self
             .edges
             .iter()
-            .filter(|edge| edge.watermark <= time)
+            .filter(|edge| (edge.watermark..edge.until).contains(&time))
             .filter(|edge| alert.is_none_or(|alert| edge.sources(alert).next().is_some()));
         edges.map(|edge| edge.name.clone()).collect::<BTreeSet<_>>().into_iter().collect()
     }
@@ -63,9 +65,19 @@ impl MissingData {
         self.holds_alerts || (alert.is_firing() && self.holding(time).any(may_come_from))
     }
 
+    /// The warning for an alerting rule that says which edge holds its alerts, and how that ends.
+    pub(super) fn warning(&self, time: Timestamp) -> Option<String> {
+        let LateEdge { name, watermark, .. } =
+            self.holding(time).min_by_key(|edge| edge.watermark)?;
+        Some(format!(
+            "the data of the edge {name} is missing since {}, so the alerts that it feeds do not resolve, and do not fire for too little traffic: this ends when it is back, when other edges have taken over its traffic, or when an operator runs 'tributary ctl edge remove'",
+            rfc3339::format(*watermark)
+        ))
+    }
+
     fn holding(&self, time: Timestamp) -> impl Iterator<Item = &LateEdge> {
         let period = time - EDGE_HOLD..=time;
-        self.edges.iter().filter(move |edge| period.contains(&edge.watermark))
+        self.edges.iter().filter(move |edge| period.contains(&edge.watermark) && time < edge.until)
     }
 }
 

@@ -177,6 +177,7 @@ impl RuleEvaluation<'_> {
         let missing = inputs.missing_of(rule);
         alert::name_late_edges(&mut state.alerts, |alert| missing.edge_names(time, Some(alert)));
         state.late_edges = missing.edge_names(time, None);
+        state.warnings.extend(rule.alerting.as_ref().and_then(|_| missing.warning(time)));
         let Some(mut samples) = samples.take() else { return };
         let mut oversized = Oversized::default();
         samples.retain(|labels, value| oversized.admits(inputs.querier, labels, value));
@@ -239,9 +240,16 @@ impl Inputs<'_> {
             let missing = self.missing_of(rule);
             let mut current =
                 by_labels(current.into_iter().map(|alert| (alert.labels.clone(), alert)))?;
-            current.retain(|labels, _| !missing.may_cause(labels, self.time));
             let margin = self.group.interval + self.group.query_offset;
             let is_held = |alert: &Alert| missing.holds(alert, self.time, margin);
+            if !missing.edges.is_empty() {
+                // An alert that has fired after a handover goes on if the dead edge comes back.
+                let unheld = alerts.iter().filter(|alert| alert.is_firing() && !is_held(alert));
+                let unheld: BTreeSet<_> = unheld.map(|alert| &alert.labels).collect();
+                current.retain(|labels, _| {
+                    unheld.contains(labels) || !missing.may_cause(labels, self.time)
+                });
+            }
             alert::advance(alerts, current, alerting, self.now(), is_held);
             if charge.set(alerts_bytes(rule, alerts)).is_err() {
                 // Resolved alerts are only kept in order to send them again.

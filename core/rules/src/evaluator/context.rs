@@ -11,13 +11,13 @@ use tracing::{Instrument, debug_span};
 use tributary_model::{Limit, Tenant};
 use tributary_query::report::{QueryDescription, Requester, TARGET};
 use tributary_query::source::SourceError;
-use tributary_reader::{Freshness, History, QueryOptions, QueryReads};
+use tributary_reader::{EdgeWatermark, Freshness, History, QueryOptions, QueryReads};
 use tributary_time::Timestamp;
 
 use super::metrics::RuleMetrics;
 use super::notification::Notification;
 use super::notification_queue::Sender;
-use super::readiness::Absent;
+use super::readiness::{Absent, late_edges};
 use super::resources::Resources;
 use super::role::{Deposed, Role, RoleCheck};
 use crate::cluster::backfill::Outages;
@@ -129,9 +129,23 @@ impl Context {
         self.loaded.send_if_modified(|known| !Arc::ptr_eq(&std::mem::replace(known, rules), known))
     }
 
-    /// The watermarks of the edges that can send data of the tenant.
+    /// The watermarks of the edges that can send data of the tenant. Their feeds lack what other
+    /// edges have taken over.
     pub(super) async fn freshness(&self) -> Freshness {
-        self.resources.freshness().await.for_tenant(&self.tenant)
+        let mut freshness = self.resources.freshness().await.for_tenant(&self.tenant);
+        if late_edges(&freshness).next().is_some() {
+            self.apply_handovers(&mut freshness.edges);
+        }
+        freshness
+    }
+
+    /// Takes what other edges have taken over out of the feeds of these edges. Nothing waits for the
+    /// time before a handover either, since its data may never come.
+    pub(super) fn apply_handovers(&self, edges: &mut [EdgeWatermark]) {
+        let handovers = self.rules.handovers(&self.tenant);
+        for EdgeWatermark { edge, watermark, feed, .. } in edges {
+            *feed = handovers.missing(*edge, *watermark, feed.clone(), Timestamp::MAX);
+        }
     }
 
     /// Begins the reads of one query.

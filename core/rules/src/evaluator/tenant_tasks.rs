@@ -131,6 +131,7 @@ impl Tasks {
         self.start_one("the cleanup of removed targets", forget_removed_targets);
         self.start_one("the watch over lagging rule groups", lagging::watch);
         self.start_one("the watch over late edges", outages::watch_edges);
+        self.start_one("the search for handovers", outages::watch_handovers);
         self.start_one("the orders to heal outages", outages::Healer::run);
         // A long backfill that an operator has ordered must not delay those for late edges.
         if *pauses == Pauses::default() {

@@ -1,6 +1,7 @@
 //! The evaluator over a real store. The simulator has the changes between several cores.
 
 mod budgets;
+mod dead_edges;
 mod incidents;
 mod lagging;
 mod late_edges;

@@ -237,9 +237,14 @@ impl World {
     }
 
     async fn join(&mut self, edge: u8) {
+        self.join_as(edge, edge).await;
+    }
+
+    /// Lets an edge join under the name of the edge `name`, unless it has joined already.
+    pub(crate) async fn join_as(&mut self, edge: u8, name: u8) {
         if let Entry::Vacant(last_seq) = self.last_seqs.entry(edge) {
             last_seq.insert(Seq::default());
-            let join = join_edge(EdgeId([edge; 16]), &format!("edge/edge-{edge}"));
+            let join = join_edge(EdgeId([edge; 16]), &format!("edge/edge-{name}"));
             self.core.cluster.change(join).await.expect("the edge is new");
         }
     }

@@ -256,6 +256,7 @@ impl Watch {
                 region: (*region).into(),
                 since: at(minutes.start),
                 until: end,
+                services: None,
             })
             .collect();
         let present = Present { end, gaps };

@@ -1,9 +1,10 @@
 //! Decides up to when the data can be examined, and in which regions some is missing. No IO.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_incidents::{Gap, Present, STEP};
 use tributary_metadata::EdgeMember;
+use tributary_proto::EdgeId;
 use tributary_query::source::MAX_HOLD;
 use tributary_reader::Freshness;
 use tributary_time::{Millis, Timestamp};
@@ -16,20 +17,31 @@ pub(super) const SETTLE: Millis = Millis::from_secs(10);
 const SIGNED_OFF: Millis = Millis::from_hours(4);
 
 /// Computes up to when the data can be examined, and the gaps of the regions that lack data.
-/// `edges` are the registered edges, by their ids.
+/// `edges` are the registered edges, by their ids. `services_of` returns the services whose spans an
+/// edge has sent, or `None` if they are not known.
 pub(super) fn present(
     freshness: &Freshness,
     edges: &BTreeMap<String, EdgeMember>,
+    services_of: impl Fn(EdgeId) -> Option<BTreeSet<String>>,
     now: Timestamp,
 ) -> Present {
     let lagging = now - MAX_HOLD;
     let watermarks = freshness.edges.iter().map(|edge| edge.watermark);
     let complete = watermarks.filter(|time| *time > lagging).min().unwrap_or(lagging);
     let end = (complete.min(now) - SETTLE).floor(STEP);
-    let mut missing_since = BTreeMap::<&str, Timestamp>::new();
-    let mut lacks = |region, since: Timestamp| {
-        let known = missing_since.entry(region).or_insert(since);
-        *known = since.min(*known);
+    let mut gaps = BTreeMap::<&str, Gap>::new();
+    let mut lacks = |region, since: Timestamp, services: Option<BTreeSet<String>>| {
+        if since >= end || services.as_ref().is_some_and(BTreeSet::is_empty) {
+            return;
+        }
+        let gap = gaps.entry(region).or_insert_with(|| Gap {
+            region: region.into(),
+            since,
+            until: end,
+            services: Some(BTreeSet::new()),
+        });
+        gap.since = since.min(gap.since);
+        gap.services = gap.services.take().zip(services).map(|(known, more)| &known | &more);
     };
     for edge in freshness.edges.iter().filter(|edge| edge.watermark <= lagging) {
         let member = edges.get(&edge.edge.to_string());
@@ -44,9 +56,10 @@ pub(super) fn present(
             continue;
         }
         let has_sent = edge.watermark > Timestamp::MIN;
-        lacks(region, if has_sent { edge.watermark - SETTLE } else { end - STEP });
+        let since = if has_sent { edge.watermark - SETTLE } else { end - STEP };
+        lacks(region, since, services_of(edge.edge));
     }
-    for member in edges.values() {
+    for (id, member) in edges {
         let is_replaced =
             || edges.values().any(|other| other.is_awaited() && other.region == member.region);
         let signed_off = member.signed_off.filter(|time| *time > now - SIGNED_OFF);
@@ -54,22 +67,17 @@ pub(super) fn present(
             && !member.is_core()
             && !is_replaced()
         {
-            lacks(&member.region, time - STEP);
+            lacks(&member.region, time - STEP, id.parse().ok().and_then(&services_of));
         }
     }
     if !freshness.has_all_shards {
-        lacks("", end - STEP);
+        lacks("", end - STEP, None);
     }
-    let gaps = missing_since
-        .into_iter()
-        .filter(|(_, since)| *since < end)
-        .map(|(region, since)| Gap { region: region.into(), since, until: end });
-    Present { end, gaps: gaps.collect() }
+    Present { end, gaps: gaps.into_values().collect() }
 }
 
 #[cfg(test)]
 mod tests {
-    use tributary_proto::EdgeId;
     use tributary_proto::link::Levels;
     use tributary_reader::EdgeWatermark;
 
@@ -98,7 +106,8 @@ mod tests {
             }));
             members.insert(edge.to_string(), member);
         }
-        present(&freshness, &members, NOW).gaps.into_iter().map(|gap| gap.region).collect()
+        let gaps = present(&freshness, &members, |_| None, NOW).gaps;
+        gaps.into_iter().map(|gap| gap.region).collect()
     }
 
     #[test]

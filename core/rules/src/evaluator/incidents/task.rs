@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info, warn};
 use tributary_incidents::{Present, Priority, Progress, Reader, STEP, Watcher};
 use tributary_metadata::DocumentChanges;
-use tributary_model::{FeedKind, Tenant};
+use tributary_model::{Feed, FeedKind, Tenant};
 use tributary_query::source::SourceError;
 use tributary_reader::{EdgeWatermark, QueryOptions};
 use tributary_runtime::poll_off_runtime;
@@ -159,6 +159,7 @@ impl IncidentTask {
         self.has_all_shards = freshness.has_all_shards;
         let is_read = freshness.has_all_shards || !freshness.edges.is_empty();
         let mut freshness = freshness.for_tenant(&self.tenant);
+        self.context.apply_handovers(&mut freshness.edges);
         let has_spans =
             |edge: &EdgeWatermark| edge.feed.series(&self.tenant, FeedKind::Spans).next().is_some();
         let edges = std::mem::take(&mut freshness.edges).into_iter();
@@ -167,7 +168,13 @@ impl IncidentTask {
         freshness.edges = edges.collect();
         let mut members = metadata.edges.clone();
         members.retain(|_, edge| metadata.may_feed(edge, &self.tenant));
-        is_read.then(|| present(&freshness, &members, self.context.now()))
+        let services_of = |id| {
+            let edge = freshness.edges.iter().find(|edge| edge.edge == id);
+            let feed = edge.map_or_else(|| metadata.feed(id), |edge| edge.feed.clone());
+            let services = feed.values(&self.tenant, FeedKind::Spans, Feed::SERVICE)?;
+            Some(services.into_iter().map(String::from).collect())
+        };
+        is_read.then(|| present(&freshness, &members, services_of, self.context.now()))
     }
 
     /// Lists the pending checks and replays of late data, the most important first, each with the

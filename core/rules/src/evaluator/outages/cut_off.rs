@@ -71,13 +71,13 @@ fn alerts(
 
 fn alert(tenant: &Tenant, region: &str, edges: &[&EdgeWatermark], calls: &str) -> Notification {
     let names = |kind, label| {
-        let series = edges.iter().flat_map(|edge| edge.feed.series(tenant, kind));
-        let values = series.map(|series| series.get(label)).collect::<Option<Vec<_>>>();
+        let values = edges.iter().map(|edge| edge.feed.values(tenant, kind, label));
+        let values = values.collect::<Option<Vec<_>>>();
         values.map_or("too many to list".into(), |values| list(values.into_iter().flatten()))
     };
     let complete_to = edges.iter().map(|edge| edge.watermark).min().unwrap_or_default();
     let since = rfc3339::format(complete_to);
-    let edge_names = list(edges.iter().map(|edge| &edge.name));
+    let edge_names = list(edges.iter().map(|edge| &*edge.name));
     let labels = [(ALERT_NAME, "TributarySiteCutOff"), ("severity", "warning"), ("region", region)];
     let annotations = [
         ("summary", format!("No data has arrived from {edge_names} since {since}.")),
@@ -101,8 +101,8 @@ fn alert(tenant: &Tenant, region: &str, edges: &[&EdgeWatermark], calls: &str) -
     }
 }
 
-fn list<'a>(names: impl Iterator<Item = &'a String>) -> String {
-    let names: BTreeSet<_> = names.map(String::as_str).filter(|name| !name.is_empty()).collect();
+fn list<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let names: BTreeSet<_> = names.filter(|name| !name.is_empty()).collect();
     let listed = names.iter().copied().take(MAX_NAMES).collect::<Vec<_>>().join(", ");
     match names.len().saturating_sub(MAX_NAMES) {
         0 => listed,

@@ -1,15 +1,17 @@
-//! What the evaluator does about late edges (decisions 0110 and 0111).
+//! What the evaluator does about late edges (decisions 0110, 0111 and 0142).
 //!
 //! ```text
 //! an edge is late ─▶ each tenant saves its outage ─▶ its data arrives ─▶ a backfill heals it
 //!                    rules go on without it
 //!                    its tenants get an alert
+//!                    other edges may take over its name or its services
 //! ```
 //!
 //! An outage is saved before any result that lacks the edge, and is deleted only after the
 //! backfills are saved. So it is healed also if the evaluator changes.
 
 mod cut_off;
+mod handovers;
 mod healing;
 mod lack;
 mod of_all_tenants;
@@ -22,6 +24,7 @@ use tributary_reader::EdgeWatermark;
 use tributary_time::{Millis, Timestamp};
 
 pub(super) use self::cut_off::watch_edges;
+pub(super) use self::handovers::watch_handovers;
 pub(super) use self::healing::Healer;
 pub(super) use self::lack::{as_watermarks, feeds, missing_data, unhealed};
 pub(super) use self::of_all_tenants::{divided, joined};
