@@ -85,7 +85,7 @@ async fn read(
     request: request::Kind,
 ) -> Result<answer::Kind, SourceError> {
     Ok(match request {
-        request::Kind::Open(request) => report_states(&views, &request).map_err(invalid)?,
+        request::Kind::Open(request) => report_states(&views, &request).await.map_err(invalid)?,
         request::Kind::Series(request) => {
             let request = ReadRequest::try_from(request).map_err(invalid)?;
             limits.charge(&request.selection.tenant);
@@ -139,24 +139,28 @@ async fn read(
     })
 }
 
-fn report_states(
+async fn report_states(
     views: &[View],
     request: &proto::OpenRequest,
 ) -> Result<answer::Kind, DecodeError> {
     let tenant = read_tenant(&request.tenant)?;
     let awaited = read_awaited(request)?;
     let within = request.deletes.map(read_range);
-    Ok(answers::write_open(views.iter().map(|view| {
+    let mut states = Vec::with_capacity(views.len());
+    for view in views {
+        let content = view.tenant_content(&tenant).await;
         let own = std::slice::from_ref(view);
         let deletes = within.map(|within| DeletedServices::from_shards(own, [], &tenant, within));
-        ShardState {
+        states.push(ShardState {
             completeness: awaited.relevant(&view.completeness()),
             cutoffs: view.cutoffs(&tenant),
             bounds: recent_bounds(view, &tenant),
             deletes: deletes.unwrap_or_default(),
             history_revision: Some(view.history_revision(&tenant)),
-        }
-    })))
+            content: Some(content.unwrap_or_default()),
+        });
+    }
+    Ok(answers::write_open(states.into_iter()))
 }
 
 fn invalid(error: DecodeError) -> SourceError {

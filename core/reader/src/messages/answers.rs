@@ -11,7 +11,7 @@ use tributary_proto::query::answer::Kind;
 use tributary_proto::{ProducerId, query as proto};
 use tributary_query::source::{ExemplarSet, Series, SeriesExemplars};
 use tributary_query::{MemoryCheck, MemoryDenied, NativeColumn, SharedHistogram};
-use tributary_store::{Completeness, RetentionCutoffs};
+use tributary_store::{Completeness, NameFilter, RetentionCutoffs, TenantContent};
 use tributary_time::{Millis, Timestamp};
 
 use super::packed_rows::{read_differences, read_row, write_differences, write_row};
@@ -47,11 +47,13 @@ pub(crate) struct ShardState {
     pub(crate) deletes: Vec<DeletedServices>,
     /// `None` from a core of release 0.2.0 or earlier.
     pub(crate) history_revision: Option<u64>,
+    /// What the tenant has in the shard. `None` from a core of release 0.2.0 or earlier.
+    pub(crate) content: Option<TenantContent>,
 }
 
 pub(crate) fn write_open(states: impl Iterator<Item = ShardState>) -> Kind {
     let mut shards = Vec::new();
-    for ShardState { completeness, cutoffs, bounds, deletes, history_revision } in states {
+    for ShardState { completeness, cutoffs, bounds, deletes, history_revision, content } in states {
         let bounds = bounds
             .into_iter()
             .map(|(used_at, bounds_ns)| proto::UsedBounds { used_ms: used_at.as_ms(), bounds_ns });
@@ -66,6 +68,7 @@ pub(crate) fn write_open(states: impl Iterator<Item = ShardState>) -> Kind {
             cutoffs: Some(write_cutoffs(cutoffs)),
             deletes: deletes.into_iter().map(write_delete).collect(),
             history_revision,
+            content: content.map(write_content),
         });
     }
     Kind::Open(proto::OpenResponse { shards })
@@ -90,9 +93,31 @@ pub(crate) fn read_open(answer: Kind, shards: usize) -> Result<Vec<ShardState>> 
             .map(|used| (Timestamp::from_ms(used.used_ms), used.bounds_ns))
             .collect();
         let history_revision = state.history_revision;
-        Ok(ShardState { completeness, cutoffs, bounds, deletes, history_revision })
+        let content = state.content.map(read_content);
+        Ok(ShardState { completeness, cutoffs, bounds, deletes, history_revision, content })
     };
     answer.shards.into_iter().map(state).collect()
+}
+
+fn write_content(content: TenantContent) -> proto::TenantContent {
+    let TenantContent { has_groups, has_otlp_counters, metrics, metrics_from } = content;
+    proto::TenantContent {
+        has_groups,
+        has_otlp_counters,
+        metrics_low: metrics.0 as u64,
+        metrics_high: (metrics.0 >> 64) as u64,
+        metrics_from_ms: (metrics_from > Timestamp::MIN).then_some(metrics_from.as_ms()),
+    }
+}
+
+fn read_content(content: proto::TenantContent) -> TenantContent {
+    let metrics = u128::from(content.metrics_high) << 64 | u128::from(content.metrics_low);
+    TenantContent {
+        has_groups: content.has_groups,
+        has_otlp_counters: content.has_otlp_counters,
+        metrics: NameFilter(metrics),
+        metrics_from: content.metrics_from_ms.map_or(Timestamp::MIN, Timestamp::from_ms),
+    }
 }
 
 pub(crate) fn write_series(part: &PartOfSeries) -> Kind {

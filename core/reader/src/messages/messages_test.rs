@@ -16,7 +16,7 @@ use tributary_query::source::{
 };
 use tributary_query::{MemoryCheck, Steps};
 use tributary_selection::{MatchOp, Matcher};
-use tributary_store::{Completeness, RetentionCutoffs, TimeRange};
+use tributary_store::{Completeness, NameFilter, RetentionCutoffs, TenantContent, TimeRange};
 use tributary_time::{Millis, Timestamp};
 
 use super::answers::*;
@@ -140,6 +140,12 @@ fn answers_survive_a_round_trip() {
         bounds: vec![(at(7), vec![5, 6])],
         deletes: deletes(),
         history_revision: Some(3),
+        content: Some(TenantContent {
+            has_groups: true,
+            has_otlp_counters: false,
+            metrics: NameFilter(5 << 70 | 9),
+            metrics_from: at(8),
+        }),
     }];
     assert_eq!(read_open(answered(write_open(states.iter().cloned())), 1), Ok(states));
 

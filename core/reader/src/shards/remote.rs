@@ -8,6 +8,7 @@ use tributary_proto::query::{self as proto, answer, request};
 use tributary_proto::{NodeResponse, OtherNodes, ShardId};
 use tributary_query::report::add_other_core;
 use tributary_query::source::SourceError;
+use tributary_store::TenantContent;
 
 use crate::messages::answers::{AnswerError, ShardState, read_open};
 
@@ -28,6 +29,19 @@ impl RemoteShards {
         let mut remote = RemoteShards { others: Arc::clone(others), node, shards, states: vec![] };
         remote.states = remote.decode(answer, |kind| read_open(kind, remote.shards.len()))?;
         Ok(remote)
+    }
+
+    /// The shards in which the tenant may have wanted data, without their states. `None` if there
+    /// are none.
+    pub(super) fn with(&self, is_wanted: impl Fn(&TenantContent) -> bool) -> Option<Self> {
+        let with_states = self.shards.iter().zip(&self.states);
+        let wanted = with_states.filter(|(_, state)| state.content.as_ref().is_none_or(&is_wanted));
+        let shards: Vec<_> = wanted.map(|(shard, _)| *shard).collect();
+        if shards.is_empty() {
+            return None;
+        }
+        let others = Arc::clone(&self.others);
+        Some(RemoteShards { others, node: self.node, shards, states: Vec::new() })
     }
 
     /// Sends an [encoded](encode) request to the core, and converts its response with `read`.

@@ -8,7 +8,7 @@ use tributary_query::source::SourceError;
 use tributary_store::View;
 
 use super::open_shards::OpenShards;
-use super::remote::encode;
+use super::remote::{RemoteShards, encode};
 use crate::limits::Limits;
 use crate::messages::answers::AnswerError;
 use crate::reading::Reading;
@@ -16,6 +16,8 @@ use crate::reading::Reading;
 pub(crate) struct ShardSet {
     /// The shards of this core that may have some of the wanted data.
     pub(crate) views: Vec<View>,
+    /// The shards of other cores that may have some.
+    pub(super) remote: Vec<RemoteShards>,
     /// How all cores read their shards.
     pub(crate) reading: Reading,
     pub(crate) limits: Limits,
@@ -31,7 +33,7 @@ impl ShardSet {
     }
 
     pub(crate) fn has_other_cores(&self) -> bool {
-        !self.open.remote.is_empty()
+        !self.remote.is_empty()
     }
 
     /// Sends a request to each other core, and converts the responses with `read`. The request is
@@ -45,6 +47,6 @@ impl ShardSet {
             return Ok(Vec::new());
         }
         let request = encode(request());
-        try_join_all(self.open.remote.iter().map(|core| core.ask(request.clone(), read))).await
+        try_join_all(self.remote.iter().map(|core| core.ask(request.clone(), read))).await
     }
 }

@@ -218,7 +218,9 @@ impl TenantShards {
 
     async fn shard_set(&self, open: Arc<OpenShards>, read: Read<'_>) -> ShardSet {
         let Wanted { selector, sources, range, .. } = read.wanted;
-        let mut views = open.views_with(read.wanted.test()).await;
+        let is_wanted = read.wanted.test();
+        let mut views = open.views_with(&is_wanted).await;
+        let remote = open.remote.iter().filter_map(|core| core.with(&is_wanted)).collect();
         self.limits.apply_to(&mut views);
         let level = self.environment.facts.level();
         let mut reading = Reading::new(selector.naming.clone(), sources);
@@ -228,7 +230,7 @@ impl TenantShards {
             reading.bounds_ns = open.bounds_ns(&self.environment);
             reading.fills_rollups = open.remote.is_empty() || level >= Levels::FILLED_ROLLUPS;
         }
-        ShardSet { views, reading, limits: self.limits.clone(), open, level }
+        ShardSet { views, remote, reading, limits: self.limits.clone(), open, level }
     }
 
     fn lag<'a>(&'a self, open: &'a OpenShards, selector: &'a Selector, end: Timestamp) -> Lag<'a> {

@@ -23,57 +23,63 @@ pub const LATE_BATCH: Millis = Millis::from_mins(2);
 
 /// The summaries of all tenants of a shard, which its views share.
 #[derive(Default)]
-pub(crate) struct Contents(Mutex<HashMap<Tenant, TenantContent>>);
+pub(crate) struct Contents(Mutex<HashMap<Tenant, TenantSummary>>);
 
-/// A summary of the kinds of data that one tenant has in a shard.
-#[derive(Clone, Copy, Debug)]
-pub struct TenantContent {
-    /// Whether the tenant has deltas of spans or of OTLP metrics.
-    pub has_groups: bool,
-    pub has_otlp_counters: bool,
+/// What a shard knows about the data of one tenant without reading it.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct TenantSummary {
+    pub(crate) content: TenantContent,
     /// Whether the tenant has aggregates in this shard. A service has its aggregates in only one of
     /// the shards that have its label sets.
     pub(crate) has_aggregates: bool,
-    /// A Bloom filter with the metric names of the stored series that have samples after
-    /// `metrics_from`.
-    pub(crate) metrics: NameFilter,
-    pub(crate) metrics_from: Timestamp,
-    /// True while `metrics` still lacks the metrics that were on disk when the shard was opened.
+    /// True while the content still lacks the metrics that were on disk when the shard was opened.
     pub(crate) lacks_old_metrics: bool,
     /// The last log entry with a late batch or a delete. It is 0 if there was none since the shard
     /// was opened.
     pub(crate) history_changed_by: u64,
 }
 
+/// The kinds of data that one tenant has in a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TenantContent {
+    /// Whether the tenant has deltas of spans or of OTLP metrics.
+    pub has_groups: bool,
+    pub has_otlp_counters: bool,
+    /// A Bloom filter with the metric names of the stored series that have samples after
+    /// `metrics_from`.
+    pub metrics: NameFilter,
+    pub metrics_from: Timestamp,
+}
+
 /// A Bloom filter of metric names. Its 128 bits are sized for a small tenant, which has few metrics
-/// in a shard.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct NameFilter(u128);
+/// in a shard. Cores send it to each other, so its hash must not change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NameFilter(pub u128);
 
 impl Contents {
     /// The summary of a shard that has just been opened.
     pub(crate) fn new(catalogue: &Catalogue, layouts: &Layouts) -> Self {
-        let mut by_tenant = HashMap::<Tenant, TenantContent>::new();
+        let mut by_tenant = HashMap::<Tenant, TenantSummary>::new();
         for (tenant, _) in layouts.keys() {
-            by_tenant.entry(tenant.clone()).or_default().has_groups = true;
+            by_tenant.entry(tenant.clone()).or_default().content.has_groups = true;
         }
         for tenant in catalogue.tenants() {
-            let content = by_tenant.entry(tenant.clone()).or_default();
+            let summary = by_tenant.entry(tenant.clone()).or_default();
             let groups = catalogue.runs(tenant, Content::Index(SeriesKind::Groups));
-            content.has_otlp_counters = groups.iter().any(|part| part.has_otlp_counters);
-            content.has_aggregates = [Content::Index, Content::MonthIndex]
+            summary.content.has_otlp_counters = groups.iter().any(|part| part.has_otlp_counters);
+            summary.has_aggregates = [Content::Index, Content::MonthIndex]
                 .iter()
                 .any(|index| !catalogue.runs(tenant, index(SeriesKind::Aggregates)).is_empty());
             if let Some(last) = catalogue.last(tenant, Content::Index(SeriesKind::Series)) {
-                content.metrics_from = last.start.saturating_sub(Millis::DAY);
-                content.lacks_old_metrics = true;
+                summary.content.metrics_from = last.start.saturating_sub(Millis::DAY);
+                summary.lacks_old_metrics = true;
             }
         }
         Contents(Mutex::new(by_tenant))
     }
 
     /// Returns the summary of a tenant, or `None` if it has nothing in the shard.
-    pub(crate) fn get(&self, tenant: &Tenant) -> Option<TenantContent> {
+    pub(crate) fn get(&self, tenant: &Tenant) -> Option<TenantSummary> {
         self.0.lock().get(tenant).copied()
     }
 
@@ -89,11 +95,11 @@ impl Contents {
             }
         }
         let mut by_tenant = self.0.lock();
-        let content = by_tenant.entry(tenant.clone()).or_default();
-        content.has_groups |= !batch.layouts.is_empty();
-        content.has_otlp_counters |= has_otlp_counters;
-        content.has_aggregates |= has_aggregates;
-        content.metrics.add(batch.pending_index.metrics());
+        let summary = by_tenant.entry(tenant.clone()).or_default();
+        summary.has_aggregates |= has_aggregates;
+        summary.content.has_groups |= !batch.layouts.is_empty();
+        summary.content.has_otlp_counters |= has_otlp_counters;
+        summary.content.metrics.add(batch.pending_index.metrics());
     }
 
     pub(crate) fn note_changed_history(&self, tenant: &Tenant, entry: u64) {
@@ -102,17 +108,17 @@ impl Contents {
 
     pub(crate) fn add_old_metrics(&self, tenant: &Tenant, metrics: NameFilter) -> TenantContent {
         let mut by_tenant = self.0.lock();
-        let content = by_tenant.entry(tenant.clone()).or_default();
-        content.metrics.add(metrics);
-        content.lacks_old_metrics = false;
-        *content
+        let summary = by_tenant.entry(tenant.clone()).or_default();
+        summary.content.metrics.add(metrics);
+        summary.lacks_old_metrics = false;
+        summary.content
     }
 }
 
 impl TenantContent {
     /// Whether a stored series with this metric name may have samples after a time.
     pub fn may_have_metric(&self, name: NameFilter, after: Timestamp) -> bool {
-        self.lacks_old_metrics || after < self.metrics_from || self.metrics.contains(name)
+        after < self.metrics_from || self.metrics.contains(name)
     }
 }
 
@@ -121,11 +127,8 @@ impl Default for TenantContent {
         TenantContent {
             has_groups: false,
             has_otlp_counters: false,
-            has_aggregates: false,
             metrics: NameFilter::default(),
             metrics_from: Timestamp::MIN,
-            lacks_old_metrics: false,
-            history_changed_by: 0,
         }
     }
 }

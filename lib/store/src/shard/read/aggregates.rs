@@ -39,7 +39,7 @@ impl View {
         naming: &Naming,
         range: TimeRange,
     ) -> tributary_disk::Result<EncodedGroups> {
-        if !self.contents.get(tenant).is_some_and(|content| content.has_aggregates) {
+        if !self.contents.get(tenant).is_some_and(|summary| summary.has_aggregates) {
             return Ok(EncodedGroups::default());
         }
         let family_matcher =

@@ -6,7 +6,7 @@ use tributary_time::Timestamp;
 
 use crate::delete::TimeRange;
 use crate::run::SeriesKind;
-use crate::shard::model::contents::{NameFilter, TenantContent};
+use crate::shard::model::contents::{NameFilter, TenantContent, TenantSummary};
 use crate::shard::model::view::View;
 
 /// The maximum number of series that are read from the index of a tenant's last days to learn its
@@ -17,20 +17,22 @@ impl View {
     /// Returns a summary of what the tenant has in this shard, or `None` if it has nothing. The
     /// first call after the shard was opened may read the index.
     pub async fn tenant_content(&self, tenant: &Tenant) -> Option<TenantContent> {
-        let content = self.contents.get(tenant)?;
-        if !content.lacks_old_metrics {
+        let TenantSummary { content, lacks_old_metrics, .. } = self.contents.get(tenant)?;
+        if !lacks_old_metrics {
             return Some(content);
         }
-        // After an error the content still claims every metric, so the search meets that error too.
-        let old = Box::pin(self.metrics_after(tenant, content.metrics_from)).await;
-        Some(old.map_or(content, |old| self.contents.add_old_metrics(tenant, old)))
+        match Box::pin(self.metrics_after(tenant, content.metrics_from)).await {
+            Ok(old) => Some(self.contents.add_old_metrics(tenant, old)),
+            // The content claims every metric, so the search meets that error too.
+            Err(_) => Some(TenantContent { metrics: NameFilter::FULL, ..content }),
+        }
     }
 
     /// A number that grows when a late batch or a delete changes the tenant's past. It begins at 0
     /// when the shard is opened.
     pub fn history_revision(&self, tenant: &Tenant) -> u64 {
         // All views share the summary, so it may know of an entry that this view lacks.
-        self.contents.get(tenant).map_or(0, |content| content.history_changed_by.min(self.applied))
+        self.contents.get(tenant).map_or(0, |summary| summary.history_changed_by.min(self.applied))
     }
 
     async fn metrics_after(
