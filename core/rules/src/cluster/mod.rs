@@ -15,6 +15,8 @@ pub(crate) mod incidents;
 pub(crate) mod lineages;
 mod loading;
 mod local_copies;
+mod objectives;
+mod options;
 pub(crate) mod pauses;
 pub(crate) mod remote_write_target;
 pub(crate) mod rule_file;
@@ -28,10 +30,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use thiserror::Error;
-use tokio::sync::watch;
-use tributary_metadata::{AuditEvent, DocumentChanges, Documents, MetadataCommand, RuleChange};
-use tributary_model::{Limit, LimitExceeded, Naming, Tenant};
-use tributary_proto::link::Levels;
+use tributary_metadata::{DocumentChanges, MetadataCommand};
+use tributary_model::{Limit, LimitExceeded, Tenant};
 use tributary_query::report::SlowQueries;
 use tributary_raft::{ChangeError, Cluster};
 use tributary_reader::Views;
@@ -39,21 +39,17 @@ use tributary_runtime::{Budget, Clock, Crash, Permit, Share};
 use tributary_selection::Matcher;
 use tributary_time::{Millis, Timestamp};
 
-use self::alertmanager_target::AlertmanagerTarget;
-use self::backfill::{Backfill, OUTAGES, Outages, RuleFilter};
+use self::backfill::Backfill;
 use self::catalogue::Catalogue;
 use self::changes::Change;
-use self::document::{DocumentError, Kind, pack, unpack, unpack_up_to, unpacked_bytes};
+use self::document::{DocumentError, Kind, unpack, unpack_up_to, unpacked_bytes};
 use self::encoding::proto::StoredFile;
-use self::remote_write_target::RemoteWriteTarget;
+pub use self::options::Options;
 use self::rule_file::{BUILT_IN, RuleFile};
 use self::scheduled_group::ScheduledGroup;
-use self::takeover::Takeover;
 use self::teams::Author;
 use crate::definition::InvalidFile;
-use crate::evaluation::{GroupState, Lane, RuleState, WrapQuery};
-use crate::slo::{Objectives, Thresholds};
-use crate::template::External;
+use crate::evaluation::{GroupState, Lane, RuleState};
 
 /// The name of the rule file that is generated from a tenant's objectives. The document of this
 /// name holds the objectives themselves.
@@ -62,55 +58,6 @@ pub(crate) const SLO_FILE: &str = "built-in/slo";
 /// file.
 const THRESHOLDS_FILE: &str = "built-in/slo-thresholds";
 const BUILTIN_ALERTS_FILE: &str = "built-in/tributary.yml";
-
-#[derive(Clone)]
-pub struct Options {
-    pub naming: Naming,
-    pub external: External,
-    /// The text of the built-in rule file with alerts about the cluster itself, and the tenant that
-    /// has the cluster's own metrics.
-    pub builtin_alerts: Option<(Tenant, &'static str)>,
-    /// The number of rule queries, and reads of backfills and remote write, that may run at the
-    /// same time. The queries of dashboards have a limit of their own.
-    pub slots: usize,
-    /// The number of points that one query or read of the evaluator may have.
-    pub max_points: usize,
-    /// The memory in which the searches for incidents of all tenants keep their state.
-    pub incidents_bytes: usize,
-    /// See [`tributary_query::Options::prometheus_semantics`].
-    pub prometheus_semantics: bool,
-    pub wrap_query: WrapQuery,
-    pub slow_queries: SlowQueries,
-    /// The servers to which the evaluator sends alerts.
-    pub alertmanagers: Vec<AlertmanagerTarget>,
-    /// The servers to which the evaluator sends series.
-    pub remote_write: Vec<RemoteWriteTarget>,
-    /// Set only in the local copy of an edge: the period in which it is cut off from its cores, and
-    /// so sends alerts in their place.
-    pub takeover: Option<watch::Receiver<Takeover>>,
-    /// The crash with which the previous process has ended, if rules have caused it.
-    pub crash: Option<Crash>,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Options {
-            naming: Default::default(),
-            external: Default::default(),
-            builtin_alerts: None,
-            slots: 4,
-            max_points: 6_250_000,
-            incidents_bytes: 384 << 20,
-            prometheus_semantics: false,
-            wrap_query: |query, _| query,
-            slow_queries: SlowQueries::default(),
-            alertmanagers: Vec::new(),
-            remote_write: Vec::new(),
-            takeover: None,
-            crash: None,
-        }
-    }
-}
 
 #[derive(Debug, Error)]
 pub enum RulesError {
@@ -215,15 +162,6 @@ impl Rules {
         Some(lineage.sources.into_iter().map(|source| source.matchers).collect())
     }
 
-    /// The edge outages for which a tenant's rules have not been evaluated again. The recorded
-    /// series still lack the data of these outages.
-    pub fn unhealed_outages(&self, tenant: &Tenant) -> Outages {
-        let is_shared = self.cluster.membership().level >= Levels::SHARED_EVALUATION;
-        let mut outages = if is_shared { self.outages(tenant) } else { self.outages_of_all() };
-        outages.extend(self.healing(tenant).outages);
-        outages
-    }
-
     /// Adds or replaces rule files: all of them, or none.
     pub async fn apply(
         &self,
@@ -302,50 +240,6 @@ impl Rules {
         })
     }
 
-    pub async fn apply_objectives(
-        &self,
-        tenant: &Tenant,
-        author: Author,
-        text: String,
-    ) -> Result<(), RulesError> {
-        let file = StoredFile { text, is_configured: false };
-        self.change(tenant, author, &[(SLO_FILE.into(), Some(file))]).await
-    }
-
-    /// The text of a tenant's objectives as it was applied. It is empty while the defaults are in
-    /// effect.
-    pub fn objectives_text(&self, tenant: &Tenant) -> Result<String, RulesError> {
-        let files = self.cluster.metadata().rule_files.clone();
-        let Some(file) = files.get(&Kind::File.key(tenant, SLO_FILE)) else {
-            return Ok(String::new());
-        };
-        unpack::<StoredFile>(file).map(|file| file.text).map_err(unreadable_objectives)
-    }
-
-    /// The objectives of a tenant, with the default thresholds that the evaluator has derived.
-    pub fn objectives(&self, tenant: &Tenant) -> Result<Objectives, RulesError> {
-        let given =
-            Objectives::parse(&self.objectives_text(tenant)?).map_err(unreadable_objectives)?;
-        Ok(given.with_thresholds(self.thresholds(tenant)))
-    }
-
-    pub(crate) fn thresholds(&self, tenant: &Tenant) -> Thresholds {
-        thresholds(&self.cluster.metadata().rule_files, tenant)
-    }
-
-    pub(crate) async fn save_thresholds(
-        &self,
-        tenant: &Tenant,
-        thresholds: &Thresholds,
-    ) -> Result<(), RulesError> {
-        let document = (!thresholds.is_empty()).then(|| pack(thresholds));
-        let files = [(Kind::File.key(tenant, THRESHOLDS_FILE), document)].into();
-        Ok(self
-            .cluster
-            .change_without_record(MetadataCommand::PutRuleFiles { files, expected: [].into() })
-            .await?)
-    }
-
     /// A sentence for each rule file and backfill of one tenant that cannot be read.
     pub fn unreadable(&self, tenant: &Tenant) -> Vec<String> {
         let rules = self.rules_of(tenant);
@@ -397,83 +291,6 @@ impl Rules {
         (!is_paused).then(|| rules.span_names(service, &self.views(tenant)))
     }
 
-    /// The backfills that wait, run or have finished lately, the oldest first.
-    pub fn backfills(&self, tenant: &Tenant) -> Vec<Backfill> {
-        let book = self.cluster.rule_states();
-        let own = [Kind::Backfill, Kind::Healing].map(|kind| kind.for_tenant(&book.states, tenant));
-        let mut own: Vec<Backfill> =
-            own.into_iter().flatten().filter_map(|backfill| unpack(backfill).ok()).collect();
-        own.sort_by_key(|backfill| backfill.ordered_at);
-        own
-    }
-
-    /// The outages of edges for which no backfill has been ordered yet to evaluate a tenant's rules
-    /// again.
-    pub(crate) fn outages(&self, tenant: &Tenant) -> Outages {
-        self.saved_outages(&Kind::Outages.key(tenant, ""))
-    }
-
-    /// The outages of all tenants together, which are the only ones that release 0.2.0 knows. There
-    /// are none from format level 3 on.
-    pub(crate) fn outages_of_all(&self) -> Outages {
-        self.saved_outages(OUTAGES)
-    }
-
-    pub(crate) fn saved_outages(&self, key: &str) -> Outages {
-        let saved = self.cluster.rule_states().states.get(key).cloned();
-        saved.and_then(|saved| unpack(&saved).ok()).unwrap_or_default()
-    }
-
-    /// The backfill that is healing outages for a tenant. If there is none, this returns an empty
-    /// one without outages.
-    pub(crate) fn healing(&self, tenant: &Tenant) -> Backfill {
-        let saved = self.cluster.rule_states().states.get(&Kind::Healing.key(tenant, "")).cloned();
-        let order = saved.and_then(|saved| unpack::<Backfill>(&saved).ok());
-        order.filter(|order| !order.is_finished).unwrap_or_default()
-    }
-
-    /// The names of the edges whose outages a backfill heals.
-    pub fn late_edges_of(&self, backfill: &Backfill) -> Vec<String> {
-        backfill.outages.keys().map(|edge| self.cluster.metadata().edge_name(*edge)).collect()
-    }
-
-    /// Orders a backfill, and returns it.
-    pub async fn backfill(
-        &self,
-        tenant: &Tenant,
-        filter: RuleFilter,
-        from: Timestamp,
-        to: Timestamp,
-    ) -> Result<Backfill, RulesError> {
-        self.cluster.change(MetadataCommand::Barrier).await?;
-        if let Some(pause) = self.pauses(tenant).pop() {
-            return Err(RulesError::Invalid(pause));
-        }
-        let rules = self.rules_of(tenant);
-        let ordered_at = self.clock.now();
-        if !rules.groups.iter().any(|scheduled| filter.rules(scheduled).next().is_some()) {
-            return Err(RulesError::NotFound(
-                "no recording rule has these names: see 'tributary ctl rule list'".into(),
-            ));
-        }
-        let to = to.min(ordered_at);
-        if !(Timestamp::EPOCH..to).contains(&from) {
-            return Err(RulesError::Invalid(
-                "a backfill has to begin before its end, and in the past".into(),
-            ));
-        }
-        let [from_text, to_text] = [from, to].map(tributary_model::rfc3339::format);
-        let RuleFilter { file, group, rule } = &filter;
-        let details =
-            format!("from {from_text} to {to_text}: file {file:?}, group {group:?}, rule {rule:?}");
-        let event = AuditEvent::new("rules.backfill", details).with_tenant(tenant);
-        let backfill = Backfill { filter, from, to, ordered_at, ..Backfill::default() };
-        let states = [(backfill.key(tenant), Some(pack(&backfill)))].into();
-        let order = RuleChange::PutStates { evaluator: None, states };
-        self.cluster.audited(event, self.cluster.change_rule_states(&order)).await??;
-        Ok(backfill)
-    }
-
     /// The saved state of a rule group. One that was never evaluated has the default state.
     pub(crate) fn saved_state(
         &self,
@@ -497,13 +314,6 @@ impl Rules {
     }
 }
 
-/// Reads a tenant's derived latency thresholds. If they cannot be read, the result is empty, and
-/// the evaluator derives them again.
-fn thresholds(files: &Documents, tenant: &Tenant) -> Thresholds {
-    let document = files.get(&Kind::File.key(tenant, THRESHOLDS_FILE));
-    document.and_then(|document| unpack(document).ok()).unwrap_or_default()
-}
-
 fn to_changes(files: Vec<FileChange>, is_configured: bool) -> Result<Vec<Change>, RulesError> {
     let mut changes = Vec::new();
     for FileChange { name, text } in files {
@@ -525,11 +335,5 @@ fn check_name(name: &str) -> Result<(), RulesError> {
 fn no_file(tenant: &Tenant, name: &str) -> RulesError {
     RulesError::NotFound(format!(
         "the tenant {tenant} has no rule file {name:?}: see 'tributary ctl rule list'"
-    ))
-}
-
-fn unreadable_objectives(error: impl std::error::Error) -> RulesError {
-    RulesError::Unreadable(format!(
-        "the objectives cannot be read ({error}): apply them again with 'tributary ctl slo apply'"
     ))
 }
