@@ -45,7 +45,7 @@ pub fn on_fatal_signal(hook: fn(&'static str)) {
         unsafe {
             let mut action: libc::sigaction = mem::zeroed();
             action.sa_sigaction = handle as *const () as usize;
-            // After a stack overflow, only the thread's alternate stack has room.
+            // After a stack overflow, only the thread's alternate stack has free space.
             action.sa_flags = libc::SA_SIGINFO | libc::SA_ONSTACK;
             libc::sigaction(signal, &raw const action, ptr::null_mut());
         }
@@ -63,7 +63,7 @@ extern "C" fn handle(signal: c_int, info: *mut libc::siginfo_t, _: *mut c_void) 
             hook(SIGNALS[index].1);
         }
         // The standard library aborts after it has reported a stack overflow, which is no second
-        // crash. Its stack would have no room for this handler either.
+        // crash. Its stack would be too small for this handler too.
         for ((signal, _), previous) in SIGNALS.iter().zip(previous) {
             libc::sigaction(*signal, previous, ptr::null_mut());
         }

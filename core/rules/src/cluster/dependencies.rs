@@ -79,7 +79,12 @@ pub(super) fn connect(groups: &mut [ScheduledGroup]) -> Vec<usize> {
     for (group, scheduled) in groups.iter().enumerate() {
         places.extend((0..scheduled.group.rules.len()).map(|rule| RulePlace { group, rule }));
     }
-    let readers = readers(groups, &places);
+    let rule_at = |place: &RulePlace| {
+        let scheduled = &groups[place.group];
+        (scheduled, &scheduled.group.rules[place.rule])
+    };
+    let rules: Vec<_> = places.iter().map(rule_at).collect();
+    let readers = readers(&rules, |rule| rule.selectors.iter().map(Vec::as_slice));
 
     let mut first = 0;
     for scheduled in groups.iter_mut() {
@@ -131,18 +136,20 @@ struct RulePlace {
     rule: usize,
 }
 
-/// For each of the rules at `places`, the positions of those that may read its results.
-fn readers(groups: &[ScheduledGroup], places: &[RulePlace]) -> Vec<Vec<usize>> {
-    let rule = |place: &RulePlace| &groups[place.group].group.rules[place.rule];
-    let is_built_in = |place: &RulePlace| groups[place.group].is_built_in();
-    let writers = Writers::new(places.iter().map(rule));
-    let mut readers = vec![Vec::new(); places.len()];
-    for (reader, place) in places.iter().enumerate() {
-        for selector in &rule(place).selectors {
+/// For each rule, the positions of those that may read its results with one of their `selectors`.
+fn readers<'a, S: Iterator<Item = &'a [Matcher]>>(
+    rules: &[(&'a ScheduledGroup, &'a Rule)],
+    selectors: impl Fn(&'a Rule) -> S,
+) -> Vec<Vec<usize>> {
+    let writers = Writers::new(rules.iter().map(|(_, rule)| *rule));
+    let mut readers = vec![Vec::new(); rules.len()];
+    for (reader, (scheduled, rule)) in rules.iter().enumerate() {
+        for selector in selectors(rule) {
             for &writer in writers.candidates(selector) {
-                if (is_built_in(&places[writer]) || !is_built_in(place))
+                let (other, written) = rules[writer];
+                if (other.is_built_in() || !scheduled.is_built_in())
                     && readers[writer].last() != Some(&reader)
-                    && rule(&places[writer]).may_match(selector)
+                    && written.may_match(selector)
                 {
                     readers[writer].push(reader);
                 }
@@ -196,20 +203,13 @@ pub(crate) struct Unit {
 /// Divides rules into units, each of which comes after its inputs. The rules of a rule group must be
 /// in their order.
 pub(crate) fn units(rules: &[(&ScheduledGroup, &Rule)]) -> Vec<Unit> {
-    let writers = Writers::new(rules.iter().map(|(_, rule)| *rule));
     let mut needs = vec![BTreeSet::new(); rules.len()];
-    for (reader, (scheduled, rule)) in rules.iter().enumerate() {
-        for selector in rule.selectors_with_name() {
-            for &writer in writers.candidates(selector) {
-                let (other, written) = rules[writer];
-                if (other.is_built_in() || !scheduled.is_built_in()) && written.may_match(selector)
-                {
-                    needs[reader].insert(writer);
-                    // The reader must not see what a later rule writes at the same timestamp.
-                    if writer > reader && other.key == scheduled.key {
-                        needs[writer].insert(reader);
-                    }
-                }
+    for (writer, readers) in readers(rules, Rule::selectors_with_name).into_iter().enumerate() {
+        for reader in readers {
+            needs[reader].insert(writer);
+            // The reader must not see what a later rule writes at the same timestamp.
+            if writer > reader && rules[writer].0.key == rules[reader].0.key {
+                needs[writer].insert(reader);
             }
         }
     }

@@ -18,31 +18,14 @@ pub(crate) mod proto {
     include!(concat!(env!("OUT_DIR"), "/tributary.rules.v1.rs"));
 }
 
-impl Document for proto::StoredFile {
-    type Message = Self;
+/// A message that the code uses as it is stored.
+trait PlainMessage: prost::Message + Default + Clone {}
 
-    fn to_message(&self) -> Self {
-        self.clone()
-    }
+impl PlainMessage for proto::CoreReport {}
+impl PlainMessage for proto::Pause {}
+impl PlainMessage for proto::StoredFile {}
 
-    fn from_message(message: Self) -> Self {
-        message
-    }
-}
-
-impl Document for proto::CoreReport {
-    type Message = Self;
-
-    fn to_message(&self) -> Self {
-        self.clone()
-    }
-
-    fn from_message(message: Self) -> Self {
-        message
-    }
-}
-
-impl Document for proto::Pause {
+impl<M: PlainMessage> Document for M {
     type Message = Self;
 
     fn to_message(&self) -> Self {

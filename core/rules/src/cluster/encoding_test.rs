@@ -129,3 +129,30 @@ fn position_of_a_target_keeps_its_bytes() {
         expect!["0801120c080412080a060a016112013118022003"],
     );
 }
+
+#[test]
+fn pauses_and_reports_of_cores_keep_their_bytes() {
+    check(
+        proto::Pause { time_ms: 1, crash: "a".into(), is_paused: true },
+        expect!["08011201611801"],
+    );
+    let report = proto::CoreReport {
+        written_ms: 1,
+        is_lagging: true,
+        lacks_shards: true,
+        unreachable_alertmanagers: vec!["a".into()],
+    };
+    check(report, expect!["080110011801220161"]);
+}
+
+#[test]
+fn handovers_keep_their_bytes() {
+    let services = [("a".into(), at(3))].into();
+    let handover = Handover { watermark: at(1), replaced_at: Some(at(2)), services };
+    check(
+        [(tributary_proto::EdgeId([1; 16]), handover)].into_iter().collect::<Handovers>(),
+        expect![[r#"
+            0a2f0a203031303130313031303130313031303130313031303130313031303130313031120b0801
+            10021a050a01611003"#]],
+    );
+}

@@ -303,7 +303,7 @@ impl Checker {
             self.report(line, &format!("{exceeded}: {advice}"));
             self.has_stopped = true;
         }
-        (!self.has_stopped).then_some(())
+        if self.has_stopped { None } else { Some(()) }
     }
 
     fn report(&mut self, line: u64, mistake: &str) {

@@ -114,7 +114,7 @@ fn the_guide_has_the_budgets_of_its_examples() {
 }
 
 #[test]
-fn rules_get_a_slot_for_each_thread_as_far_as_the_memory_suffices() {
+fn rules_get_two_slots_for_each_thread_as_far_as_the_memory_suffices() {
     let with_queries = |gib: usize| Budgets { queries_bytes: gib << 30, ..Budgets::default() };
     assert_eq!([2, 64].map(|threads| with_queries(1).rule_slots(threads)), [4, 4]);
     assert_eq!([2, 16].map(|threads| with_queries(32).rule_slots(threads)), [4, 32]);

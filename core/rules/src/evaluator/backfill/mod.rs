@@ -132,8 +132,7 @@ impl BackfillTask<'_> {
             }
             let mut fills = Vec::new();
             for (scheduled, rule) in members.clone() {
-                let mut namesakes = by_name[&*rule.name].clone();
-                namesakes.retain(|other| !std::ptr::eq(*other, rule));
+                let namesakes = &by_name[&*rule.name];
                 fills.push(RuleFill::new(context, scheduled, rule, namesakes, self.order.heals()));
             }
             let inputs: Result<Vec<_>, _> = unit.inputs.iter().map(|at| outcomes[*at]).collect();

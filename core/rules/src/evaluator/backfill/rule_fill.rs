@@ -30,8 +30,8 @@ pub(super) struct RuleFill<'a> {
     pub(super) context: &'a Context,
     pub(super) scheduled: &'a ScheduledGroup,
     pub(super) rule: &'a Rule,
-    /// The other rules with the same name.
-    namesakes: Vec<&'a Rule>,
+    /// All rules with the same name, also this one.
+    namesakes: &'a [&'a Rule],
     /// Whether the backfill heals an outage.
     heals: bool,
     pub(super) oversized: Oversized,
@@ -61,7 +61,7 @@ impl<'a> RuleFill<'a> {
         context: &'a Context,
         scheduled: &'a ScheduledGroup,
         rule: &'a Rule,
-        namesakes: Vec<&'a Rule>,
+        namesakes: &'a [&'a Rule],
         heals: bool,
     ) -> Self {
         RuleFill {
@@ -310,7 +310,8 @@ impl<'a> RuleFill<'a> {
     }
 
     pub(super) fn is_shared(&self, series: &Labels) -> bool {
-        self.namesakes.iter().any(|other| other.may_write(series))
+        let mut others = self.namesakes.iter().filter(|other| !std::ptr::eq(**other, self.rule));
+        others.any(|other| other.may_write(series))
     }
 
     /// Whether a stored series of `ALERTS` or `ALERTS_FOR_STATE` belongs to an alert that this rule
