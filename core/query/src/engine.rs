@@ -43,11 +43,22 @@ pub struct Params {
 
 /// A query that is parsed once and evaluated often, as that of a rule is.
 #[derive(Clone, Debug)]
-pub struct ParsedQuery(Arc<Expr>);
+pub struct ParsedQuery {
+    tree: Arc<Expr>,
+    /// The selectors that are read at a fixed time.
+    pinned: Option<(Vec<Vec<Matcher>>, Timestamp)>,
+}
 
 impl ParsedQuery {
     pub fn new(query: &str) -> Result<Self, Error> {
-        Ok(ParsedQuery(Arc::new(parse(query)?)))
+        Ok(ParsedQuery { tree: Arc::new(parse(query)?), pinned: None })
+    }
+
+    /// The query in which some selectors are read at a fixed time, as with the modifier `@`, unless they
+    /// have an offset.
+    #[must_use]
+    pub fn pinned(self, selectors: Vec<Vec<Matcher>>, time: Timestamp) -> Self {
+        ParsedQuery { pinned: Some((selectors, time)), ..self }
     }
 }
 
@@ -105,7 +116,13 @@ impl Engine {
             steps.check(self.options.max_points)?;
             let parsing = debug_span!(target: TARGET, "parse");
             let plan = match parsed {
-                Some(ParsedQuery(expr)) => self.build_plan(expr, steps)?,
+                Some(ParsedQuery { tree, pinned }) => {
+                    let mut plan = self.build_plan(tree, steps)?;
+                    if let Some((selectors, time)) = pinned {
+                        plan.pin(selectors, *time);
+                    }
+                    plan
+                }
                 None => self.build_plan(&parse(query)?, steps)?,
             };
             drop(parsing);

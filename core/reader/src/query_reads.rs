@@ -41,7 +41,7 @@ use crate::shared_reads::SharedReads;
 use crate::span_source::{AggregateRequest, SpanSource, time_range};
 
 /// How long a sum of rates that is compared with a low number goes on after its last delta.
-const SILENCE: Duration = Duration::from_secs(7 * 24 * 3600);
+pub const SILENCE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The source of series for one query. It opens the shards once for each tenant, however many
 /// selectors the query has.

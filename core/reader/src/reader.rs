@@ -1,6 +1,7 @@
 //! The reader of a core.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tributary_model::{Naming, Tenant};
 use tributary_proto::link::TenantCounts;
@@ -62,6 +63,11 @@ impl Reader {
     /// The view of the cluster's configuration.
     pub fn naming(&self) -> &Naming {
         &self.environment.options.naming
+    }
+
+    /// How long a series of deltas goes on after its last delta.
+    pub fn idle(&self) -> Duration {
+        self.environment.options.idle
     }
 
     pub fn views(&self, tenant: &Tenant) -> Views {

@@ -102,3 +102,26 @@ fn too_many_sources_become_one_with_the_labels_that_all_share() {
     assert!(union.sources[0].matchers.is_empty());
     assert_eq!(union.sources[0].shared, Grouping::By(vec!["service".into()]));
 }
+
+#[test]
+fn only_a_low_rate_that_causes_a_result_counts_as_tested() {
+    for (query, is_tested) in [
+        ("rate(calls[5m]) == 0", true),
+        ("1 > max(requests)", true),
+        ("requests < 0.5 * requests offset 1d", true),
+        ("avg_over_time(requests[10m]) == 0 unless on () maintenance", true),
+        ("up == 0", false),
+        ("requests > 100", false),
+        ("requests == 5", false),
+        ("sum(rate(good[5m])) / sum(rate(calls[5m])) < 0.99", false),
+        ("absent(requests)", false),
+        ("up unless on () requests == 0", false),
+    ] {
+        let sources = lineage(query).sources;
+        assert_eq!(
+            sources.iter().any(|source| source.is_tested_for_being_low),
+            is_tested,
+            "{query}"
+        );
+    }
+}

@@ -55,6 +55,8 @@ pub struct Source {
     pub matchers: Vec<Matcher>,
     /// Whether a result can appear merely because data of this source is missing.
     pub can_mislead: bool,
+    /// Whether a result appears because a rate of this source is low, as with `rate(x[5m]) == 0`.
+    pub is_tested_for_being_low: bool,
     /// The labels that the query preserves: a result has the same values of them as all the series
     /// of this source from which it is computed.
     shared: Grouping,
@@ -117,9 +119,8 @@ impl Lineage {
 
     /// The lineage of results that may come from any series, and may appear if any is missing.
     pub fn unknown() -> Self {
-        let source =
-            Source { matchers: Vec::new(), can_mislead: true, shared: Grouping::By(Vec::new()) };
-        Lineage { sources: vec![source], bias: Bias::default() }
+        let all = Lineage { sources: vec![every_series(Vec::new())], bias: Bias::default() };
+        all.grouped(&Grouping::By(Vec::new())).misleading()
     }
 
     /// About the memory that the lineage takes.
@@ -151,6 +152,15 @@ impl Lineage {
         self
     }
 
+    /// Returns the lineage in which no source counts as tested for being low.
+    #[must_use]
+    pub fn untested(mut self) -> Self {
+        for source in &mut self.sources {
+            source.is_tested_for_being_low = false;
+        }
+        self
+    }
+
     /// Returns the lineage of the results of two queries together.
     #[must_use]
     pub fn union(self, other: Lineage) -> Self {
@@ -161,7 +171,8 @@ impl Lineage {
     fn joined(mut self, other: Lineage, bias: Bias) -> Self {
         let key = |source: &Source| {
             let matchers: Vec<_> = source.matchers.iter().map(Matcher::to_string).collect();
-            format!("{matchers:?} {:?} {}", source.shared, source.can_mislead)
+            let Source { shared, can_mislead, is_tested_for_being_low, .. } = source;
+            format!("{matchers:?} {shared:?} {can_mislead} {is_tested_for_being_low}")
         };
         if !self.sources.is_empty() && !other.sources.is_empty() {
             let known: BTreeSet<_> = self.sources.iter().map(key).collect();
@@ -198,6 +209,14 @@ impl Lineage {
         self
     }
 
+    /// The lineage after a comparison that is true if the values are low.
+    fn tested_for_being_low(mut self) -> Self {
+        for source in &mut self.sources {
+            source.is_tested_for_being_low |= matches!(self.bias, Bias::Low { .. });
+        }
+        self
+    }
+
     fn aggregated(self, Aggregation { op, grouping }: &Aggregation) -> Self {
         let bias = match (op, self.bias) {
             (AggregateOp::Sum | AggregateOp::Count, Bias::Low { .. }) => self.bias,
@@ -212,7 +231,8 @@ impl Lineage {
 }
 
 fn every_series(matchers: Vec<Matcher>) -> Source {
-    Source { matchers, can_mislead: false, shared: Grouping::Without(Vec::new()) }
+    let shared = Grouping::Without(Vec::new());
+    Source { matchers, can_mislead: false, is_tested_for_being_low: false, shared }
 }
 
 fn plan_lineage(plan: &Plan, recorded: Recorded<'_>) -> Lineage {
@@ -285,7 +305,9 @@ fn apply(op: &Op, plan: &Plan, stack: &mut Vec<Operand>, recorded: Recorded<'_>)
             let histograms = pop().lineage.without_labels(["le"]).biased(Bias::None);
             with_parameters(histograms, count, &mut pop)
         }
-        Op::Absent(_) => pop().lineage.grouped(&no_labels).misleading().biased(Bias::None),
+        Op::Absent(_) => {
+            pop().lineage.grouped(&no_labels).untested().misleading().biased(Bias::None)
+        }
         Op::Relabel(relabel) => pop().lineage.without_labels([relabel.target()]),
         Op::EvaluationTime | Op::Ones => pop().lineage.biased(Bias::None),
         Op::VectorOf | Op::OnlyFloats | Op::HistogramFunctions(_) => pop().lineage,
@@ -333,8 +355,8 @@ fn binary(
     to_bool: bool,
     matching: &Matching,
     group: Option<&GroupSide>,
-    left: Operand,
-    right: Operand,
+    mut left: Operand,
+    mut right: Operand,
 ) -> Operand {
     let (bias, can_mislead) = match op {
         BinaryOp::Arithmetic(op) => (bias_of_arithmetic(op, &left, &right), false),
@@ -346,6 +368,19 @@ fn binary(
         }
         BinaryOp::Trim(_) => (left.lineage.bias, false),
     };
+    if can_mislead && let BinaryOp::Comparison(op) = op {
+        match (op, left.constant, right.constant) {
+            (Comparison::Less | Comparison::LessOrEqual, ..)
+            | (Comparison::Equal, _, Some(0.0)) => {
+                left.lineage = left.lineage.tested_for_being_low();
+            }
+            (Comparison::Greater | Comparison::GreaterOrEqual, ..)
+            | (Comparison::Equal, Some(0.0), _) => {
+                right.lineage = right.lineage.tested_for_being_low();
+            }
+            (Comparison::Equal | Comparison::NotEqual, ..) => {}
+        }
+    }
     let is_scalar = left.is_scalar && right.is_scalar;
     let matched = by_matching(matching);
     let (left, right) = match (left.lineage, right.lineage, group) {
@@ -416,7 +451,7 @@ fn set(op: SetOp, matched: &Grouping, left: Lineage, right: Lineage) -> Lineage 
     let bias = left.bias;
     match op {
         SetOp::And => left.joined(right.grouped(matched), bias),
-        SetOp::Unless => left.joined(right.grouped(matched).misleading(), bias),
+        SetOp::Unless => left.joined(right.grouped(matched).untested().misleading(), bias),
         // As in `up or vector(0)`, a constant takes the place of series that are missing.
         SetOp::Or if right.sources.is_empty() && bias == Bias::None => {
             left.grouped(matched).biased(Bias::Low { reach: Millis::ZERO })

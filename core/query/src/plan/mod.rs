@@ -10,7 +10,7 @@
 //! * `text` writes it.
 
 use tributary_selection::Matcher;
-use tributary_time::Timestamp;
+use tributary_time::{Millis, Timestamp};
 
 use crate::error::Error;
 use crate::parse::parse;
@@ -87,6 +87,20 @@ impl Plan {
             }
         }
         leaves
+    }
+
+    /// Makes the scans of some selectors read at a fixed time, as the modifier `@` does. Scans with an
+    /// offset stay as they are.
+    pub(crate) fn pin(&mut self, selectors: &[Vec<Matcher>], time: Timestamp) {
+        for scan in &mut self.scans {
+            match &mut scan.subquery {
+                Some(subquery) => subquery.plan.pin(selectors, time),
+                None if scan.offset == Millis::ZERO && selectors.contains(&scan.matchers) => {
+                    scan.at = scan.at.or(Some(time));
+                }
+                None => {}
+            }
+        }
     }
 
     /// For each operation, the positions of those that compute its operands, from left to right.

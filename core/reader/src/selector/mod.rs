@@ -24,7 +24,7 @@ use self::views::Views;
 use crate::reading::Sources;
 
 /// The label of a classic histogram's bucket that has its upper bound.
-pub(crate) const LE: &str = "le";
+pub const LE: &str = "le";
 
 /// The matchers of a selector, with what they name.
 #[derive(Clone, Debug)]
@@ -168,7 +168,7 @@ impl Selector {
 }
 
 /// A matcher that passes only these values of a label, or with [`MatchOp::NotRegex`] all others.
-pub(crate) fn listing_matcher<'a>(
+pub fn listing_matcher<'a>(
     label: &str,
     op: MatchOp,
     values: impl IntoIterator<Item = &'a str>,

@@ -264,6 +264,7 @@ fn write_alert(alert: &Alert) -> proto::Alert {
         fired_ms: fired_at.map(Timestamp::as_ms),
         resolved_ms: resolved_at.map(Timestamp::as_ms),
         keep_firing_since_ms: alert.keep_firing_since.map(Timestamp::as_ms),
+        last_found_ms: alert.last_found_at.map(Timestamp::as_ms),
     }
 }
 
@@ -282,6 +283,7 @@ fn read_alert(alert: proto::Alert) -> Alert {
         phase,
         active_at: Timestamp::from_ms(alert.active_ms),
         keep_firing_since: alert.keep_firing_since_ms.map(Timestamp::from_ms),
+        last_found_at: alert.last_found_ms.map(Timestamp::from_ms),
         // A new evaluator sends all alerts again.
         sent_at: None,
     }

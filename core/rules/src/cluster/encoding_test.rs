@@ -47,6 +47,7 @@ fn state_of_a_rule_group_keeps_its_bytes() {
         phase,
         active_at: at(1),
         keep_firing_since: Some(at(2)),
+        last_found_at: None,
         sent_at: None,
     };
     let rule = RuleState {

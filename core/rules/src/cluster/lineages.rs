@@ -12,6 +12,7 @@ use tributary_time::Millis;
 use super::incidents::INCIDENTS;
 use super::scheduled_group::ScheduledGroup;
 use crate::definition::{ALERT_NAME, ALERT_STATE, Rule};
+use crate::evaluation::LowTest;
 use crate::slo::THRESHOLD_METRIC;
 
 /// The most bytes of lineages that are copied for a tenant's own rules. Along a chain of rules, they
@@ -32,6 +33,7 @@ struct RuleLineage {
     /// How far the results of other rules that this rule reads can lag behind the raw data, because
     /// of those rules' intervals. `None` if it reads no results of rules.
     input_delay: Option<Millis>,
+    low_test: Option<Arc<LowTest>>,
 }
 
 impl Lineages {
@@ -123,6 +125,11 @@ impl Lineages {
         self.rules.get(&id)?.input_delay
     }
 
+    /// The part of the rule `id` that alerts on too little traffic, if it has one.
+    pub(crate) fn low_test(&self, id: u64) -> Option<Arc<LowTest>> {
+        self.rules.get(&id)?.low_test.clone()
+    }
+
     fn writers_of<'a>(
         &'a self,
         selector: &'a [Matcher],
@@ -140,6 +147,8 @@ impl Lineages {
         left_bytes: &mut usize,
     ) -> RuleLineage {
         let mut input_delay = None;
+        // Each selector of the query, with the lineage of the rules whose results it reads.
+        let mut read = Vec::new();
         let lineage = Lineage::from_query(&rule.query, &mut |selector| {
             let writers = self.writers_of(selector);
             let writers =
@@ -151,15 +160,44 @@ impl Lineages {
                 own + self.input_delay(writer.id_of(input)).unwrap_or(Millis::ZERO)
             });
             input_delay = input_delay.max(delays.max());
-            self.combined(selector, writers.into_iter(), left_bytes)
+            let recorded = self.combined(selector, writers.into_iter(), left_bytes);
+            read.push((selector.to_vec(), recorded.clone()));
+            recorded
         });
         // Such a rule fails whenever it is evaluated.
         let lineage = lineage.unwrap_or_default();
-        let own_labels = rule.labels.keys().map(String::as_str).chain([ALERT_NAME, ALERT_STATE]);
+        let is_copied = |name: &str, value: &str| {
+            rule.alerting.is_some() && value.replace(' ', "") == format!("{{{{$labels.{name}}}}}")
+        };
+        let own_labels = rule.labels.iter().filter(|(name, value)| !is_copied(name, value));
+        let own_labels = own_labels.map(|(name, _)| name.as_str()).chain([ALERT_NAME, ALERT_STATE]);
         let is_affordable = *left_bytes > 0 || input_delay.is_none();
         let lineage = if is_affordable { lineage } else { Lineage::unknown() };
-        RuleLineage { lineage: lineage.without_labels(own_labels), input_delay }
+        let lineage = lineage.without_labels(own_labels);
+        let low_test = low_test(rule, &lineage, read).map(Arc::new);
+        // Another rule cannot tell why a result of this one has ended.
+        RuleLineage { lineage: lineage.untested(), input_delay, low_test }
     }
+}
+
+/// `read` has each selector of the rule's query, with the lineage of the results that it reads.
+fn low_test(
+    rule: &Rule,
+    lineage: &Lineage,
+    mut read: Vec<(Vec<Matcher>, Option<Lineage>)>,
+) -> Option<LowTest> {
+    let tested = lineage.sources.iter().filter(|source| source.is_tested_for_being_low);
+    let sources: Vec<_> = tested.cloned().collect();
+    if rule.alerting.is_none() || sources.is_empty() {
+        return None;
+    }
+    let is_tested = |matchers: &[Matcher]| sources.iter().any(|source| source.matchers == matchers);
+    read.retain(|(selector, recorded)| match recorded {
+        Some(recorded) => recorded.sources.iter().any(|source| is_tested(&source.matchers)),
+        None => is_tested(selector),
+    });
+    let selectors = read.into_iter().map(|(selector, _)| selector).collect();
+    Some(LowTest { sources, selectors })
 }
 
 fn metric_of(selector: &[Matcher]) -> Option<&str> {

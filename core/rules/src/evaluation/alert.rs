@@ -30,6 +30,9 @@ pub struct Alert {
     pub active_at: Timestamp,
     /// The time since which the alert fires only because of `keep_firing_for`.
     pub keep_firing_since: Option<Timestamp>,
+    /// The last timestamp at which the rule's query has returned the alert. Only an alert on too
+    /// little traffic has it.
+    pub(crate) last_found_at: Option<Timestamp>,
     /// When this evaluator last sent the alert. `None` if it has not been sent since its last
     /// change.
     pub(crate) sent_at: Option<Timestamp>,
@@ -58,6 +61,7 @@ impl Alert {
             phase,
             active_at,
             keep_firing_since: None,
+            last_found_at: None,
             sent_at: None,
         }
     }
@@ -171,6 +175,7 @@ pub(super) fn advance(
         let late_edges = alert.annotations.remove(LATE_EDGES).unwrap_or_default();
         alert.annotations = result.annotations;
         alert.value_bits = result.value_bits;
+        alert.last_found_at = result.last_found_at;
         alert.annotations.set(LATE_EDGES, late_edges);
         alert.advance_with_result(rule, now);
         true

@@ -1,6 +1,7 @@
 //! The data that a rule lacks, and what that means for its alerts (decision 0110).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use tributary_model::{Labels, rfc3339};
 use tributary_query::Source;
@@ -8,6 +9,7 @@ use tributary_reader::FedSeries;
 use tributary_time::{Millis, Timestamp};
 
 use super::alert::Alert;
+use super::silence::LowTest;
 
 /// For how long after its watermark a late edge keeps alerts from firing and from being resolved.
 const EDGE_HOLD: Millis = Millis::DAY;
@@ -19,6 +21,8 @@ pub(crate) struct MissingData {
     /// Whether all alerts keep their state even if the rule's query no longer returns them, for
     /// example while some shards cannot be read.
     pub(crate) holds_alerts: bool,
+    /// Set if the rule alerts on too little traffic, so that it lacks the series of silent services.
+    pub(crate) low_test: Option<Arc<LowTest>>,
 }
 
 #[derive(Clone, Debug)]

@@ -12,6 +12,7 @@ mod own_memory;
 mod permits;
 mod querier;
 mod results;
+mod silence;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +41,8 @@ use self::querier::{Found, RuleQuery};
 pub(crate) use self::querier::{Querier, Stored};
 use self::results::series_bytes;
 pub(crate) use self::results::{Points, Results, is_close, is_stale};
+pub(crate) use self::silence::LowTest;
+use self::silence::Silence;
 pub use self::state::{Gap, GroupState, RuleState};
 use crate::definition::{Alerting, Rule, RuleGroup};
 use crate::shortened::shortened;
@@ -217,6 +220,7 @@ impl Inputs<'_> {
             );
         };
         self.advance_alerts(rule, alerting, &found, &mut state.alerts, charge, results).await?;
+        state.warnings.extend(silence::warning(&state.alerts, self.missing_of(rule), self.time));
         let samples = state.alerts.iter().flat_map(Alert::samples);
         Ok(samples.map(|(labels, value)| (labels, value.into())).collect())
     }
@@ -242,6 +246,21 @@ impl Inputs<'_> {
                 by_labels(current.into_iter().map(|alert| (alert.labels.clone(), alert)))?;
             let margin = self.group.interval + self.group.query_offset;
             let is_held = |alert: &Alert| missing.holds(alert, self.time, margin);
+            if let Some(test) = &missing.low_test {
+                for alert in current.values_mut() {
+                    alert.last_found_at = Some(self.time);
+                }
+                let is_gone = |alert: &&Alert| {
+                    alert.state().is_some()
+                        && !current.contains_key(&alert.labels)
+                        && !is_held(alert)
+                };
+                let vanished: Vec<_> = alerts.iter().filter(is_gone).collect();
+                let silence = Silence { test, inputs: self, rule, alerting, results };
+                for alert in Box::pin(silence.lasting(&vanished)).await? {
+                    current.insert(alert.labels.clone(), alert);
+                }
+            }
             if !missing.edges.is_empty() {
                 // An alert that has fired after a handover goes on if the dead edge comes back.
                 let unheld = alerts.iter().filter(|alert| alert.is_firing() && !is_held(alert));
@@ -277,7 +296,8 @@ impl Inputs<'_> {
     }
 
     fn missing_of(&self, rule: &Rule) -> &MissingData {
-        const NOTHING: &MissingData = &MissingData { edges: Vec::new(), holds_alerts: false };
+        const NOTHING: &MissingData =
+            &MissingData { edges: Vec::new(), holds_alerts: false, low_test: None };
         self.missing.get(&rule.id).unwrap_or(NOTHING)
     }
 

@@ -43,7 +43,7 @@ const DISTANT_RULES: usize = 16;
 /// How the queries of rules read the shards.
 #[derive(Clone)]
 pub(crate) struct Stored {
-    reader: Reader,
+    pub(super) reader: Reader,
     options: QueryOptions,
     /// The opening of the shards that all queries share at their first attempt.
     pub(crate) shared: Arc<QueryReads>,
@@ -222,6 +222,6 @@ impl Querier {
 }
 
 /// Whether a query has failed only because a shard could not be read.
-fn is_temporary(error: &Error) -> bool {
+pub(super) fn is_temporary(error: &Error) -> bool {
     matches!(error, Error::Source(SourceError::Store(_) | SourceError::Lost(_)))
 }

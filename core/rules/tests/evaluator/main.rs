@@ -8,6 +8,7 @@ mod late_edges;
 mod own_alerts;
 mod pauses;
 mod remote_write;
+mod silent_services;
 mod teams;
 mod world;
 

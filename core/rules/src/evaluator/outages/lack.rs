@@ -53,7 +53,8 @@ pub(in crate::evaluator) fn missing_data<'a>(
             let edge = late_edge(context, edge, scheduled, rule);
             edges.extend(edge.map(|edge| LateEdge { until: *until, ..edge }));
         }
-        missing.insert(rule.id, MissingData { edges, holds_alerts: false });
+        let low_test = loaded.lineages().low_test(id);
+        missing.insert(rule.id, MissingData { edges, holds_alerts: false, low_test });
     }
     missing
 }

@@ -1,0 +1,230 @@
+//! Keeps an alert on too little traffic active while its whole service is silent (decision 0143).
+//!
+//! A series of span metrics ends an hour after its last span, and so does all that is computed from
+//! it. The query of an alert such as `requests:rate5m == 0` then stops returning it, although nothing
+//! has recovered. So such an alert is examined before it ends:
+//!
+//! 1. Have all its series ended? Otherwise the query has compared them, and is right.
+//! 2. Did they belong to a service that has no spans at all? Otherwise a version or an operation was
+//!    retired.
+//! 3. Would the query return it if these series still had their last values? Otherwise another
+//!    condition has ended it, such as `unless maintenance`.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tributary_model::{Labels, METRIC_NAME, Naming, SERVICE_NAMESPACE};
+use tributary_query::{ParsedQuery, Source};
+use tributary_reader::{ENVIRONMENTS, LE, Reader, SILENCE, Selector, listing_matcher};
+use tributary_selection::{MatchOp, Matcher};
+use tributary_time::{Millis, Timestamp};
+
+use super::Inputs;
+use super::alert::Alert;
+use super::error::EvaluationError;
+use super::expander::Expander;
+use super::missing::MissingData;
+use super::querier::{RuleQuery, is_temporary};
+use super::results::Results;
+use crate::definition::{Alerting, Rule};
+use crate::duration::format_duration;
+
+/// The most services that a query names. For more, it reads all.
+const MAX_NAMED_SERVICES: usize = 100;
+/// The most sources of a rule that are examined.
+const MAX_SOURCES: usize = 8;
+/// How often the rule's query runs again at one timestamp at most. It runs once for all alerts that
+/// have vanished at the same time, beginning with the latest.
+const MAX_REPEATED_QUERIES: usize = 16;
+/// The interval at which a week of spans is read again for the same alerts.
+const SILENCE_CHECK_INTERVAL: Millis = Millis::from_mins(5);
+
+/// The part of an alerting rule that tests rates for being low.
+#[derive(Debug)]
+pub(crate) struct LowTest {
+    /// The selectors whose rates are tested, directly or through recording rules.
+    pub(crate) sources: Vec<Source>,
+    /// The selectors of the rule's own query that lead to the `sources`.
+    pub(crate) selectors: Vec<Vec<Matcher>>,
+}
+
+/// The examination of a rule's alerts at one timestamp.
+pub(super) struct Silence<'a> {
+    pub(super) test: &'a LowTest,
+    pub(super) inputs: &'a Inputs<'a>,
+    pub(super) rule: &'a Rule,
+    pub(super) alerting: &'a Alerting,
+    pub(super) results: &'a Results,
+}
+
+impl Silence<'_> {
+    /// Returns those of the `vanished` alerts that go on because their service is silent. Fails if
+    /// that may be known at the next timestamp, so that the rule's alerts stay as they are.
+    pub(super) async fn lasting(&self, vanished: &[&Alert]) -> Result<Vec<Alert>, EvaluationError> {
+        let lasting = match self.examine(vanished).await {
+            Ok(lasting) => lasting,
+            Err(error @ EvaluationError::Timeout(_)) => return Err(error),
+            Err(EvaluationError::Query(error)) if is_temporary(&error) => {
+                return Err(EvaluationError::Query(error));
+            }
+            // A query that is too large may fail each time, which must not block the rule.
+            Err(_) => {
+                let oldest = self.inputs.time - Millis::from_duration(SILENCE);
+                let is_known =
+                    |alert: &&Alert| !self.is_new(alert) && self.found_at(alert) > oldest;
+                vanished.iter().copied().filter(is_known).collect()
+            }
+        };
+        Ok(lasting.into_iter().cloned().collect())
+    }
+
+    async fn examine<'a>(&self, vanished: &[&'a Alert]) -> Result<Vec<&'a Alert>, EvaluationError> {
+        let stored = self.inputs.querier.stored.as_ref().filter(|_| !vanished.is_empty());
+        let Some(stored) = stored else { return Ok(Vec::new()) };
+        let mut silent = BTreeMap::new();
+        for source in self.test.sources.iter().take(MAX_SOURCES) {
+            for alert in self.silent_in(source, &stored.reader, vanished).await? {
+                silent.insert(&alert.labels, alert);
+            }
+        }
+        let mut silent: Vec<_> = silent.into_values().collect();
+        silent.sort_by_key(|alert| Reverse(self.found_at(alert)));
+        let by_time: Vec<_> =
+            silent.chunk_by(|a, b| self.found_at(a) == self.found_at(b)).collect();
+        let mut lasting = Vec::new();
+        for (number, alerts) in by_time.into_iter().enumerate() {
+            if number < MAX_REPEATED_QUERIES {
+                let found = self.found_with_values_of(self.found_at(alerts[0])).await?;
+                lasting.extend(alerts.iter().filter(|alert| found.contains(&alert.labels)));
+            } else {
+                lasting.extend(alerts);
+            }
+        }
+        Ok(lasting)
+    }
+
+    /// The labels of the alerts that the rule has if its tested series are read at an earlier time.
+    async fn found_with_values_of(
+        &self,
+        time: Timestamp,
+    ) -> Result<BTreeSet<Labels>, EvaluationError> {
+        let Silence { test, inputs, rule, alerting, results } = *self;
+        let parsed = ParsedQuery::new(&rule.query).map_err(EvaluationError::Query)?;
+        let pinned = parsed.pinned(test.selectors.clone(), time);
+        let query = RuleQuery { text: &rule.query, parsed: Some(&pinned) };
+        let took = &mut Duration::default();
+        let found = inputs.querier.instant_parsed(results, query, inputs.time, took).await?;
+        let charge = &mut inputs.querier.budget.charge_for_alerts();
+        let alerts =
+            Expander::new(inputs, results, charge).alerts(rule, alerting, &found.samples).await?;
+        Ok(alerts.into_iter().map(|alert| alert.labels).collect())
+    }
+
+    /// A timestamp at which the rule's query has returned an alert: the last one, if that is known.
+    fn found_at(&self, alert: &Alert) -> Timestamp {
+        alert.last_found_at.unwrap_or(alert.active_at - self.inputs.group.query_offset)
+    }
+
+    /// Whether an alert has vanished only now.
+    fn is_new(&self, alert: &Alert) -> bool {
+        alert
+            .last_found_at
+            .is_none_or(|found| found + self.inputs.group.interval >= self.inputs.time)
+    }
+
+    /// The alerts whose series of one source have all ended, and have belonged to a silent service.
+    async fn silent_in<'a>(
+        &self,
+        source: &Source,
+        reader: &Reader,
+        alerts: &[&'a Alert],
+    ) -> Result<Vec<&'a Alert>, EvaluationError> {
+        let inputs = self.inputs;
+        let selector = Selector::new(&source.matchers, &reader.views(&inputs.querier.lane.tenant));
+        if !selector.reads_spans() {
+            return Ok(Vec::new());
+        }
+        let shared = alerts.iter().flat_map(|alert| source.shared_labels(&alert.labels));
+        let shared: BTreeSet<_> = shared.map(|(name, _)| name).filter(|name| *name != LE).collect();
+        let key = |labels: &Labels| {
+            Labels::from_pairs(labels.iter().filter(|(name, _)| shared.contains(name)))
+        };
+        let keys = async |query: String| {
+            let found = inputs.querier.instant(&Results::default(), &query, inputs.time).await?;
+            let keys = found.iter().map(|sample| key(&sample.labels));
+            Ok::<BTreeSet<_>, EvaluationError>(keys.collect())
+        };
+
+        let naming = selector.naming();
+        let mut counter = source.matchers.clone();
+        if selector.may_have_old_series() {
+            // The calls tell the same as their durations, and are no histogram.
+            counter.retain(|matcher| ![METRIC_NAME, LE].contains(&matcher.name()));
+            counter.push(Matcher::equal(METRIC_NAME, &naming.calls));
+        }
+        let idle = Millis::from_duration(reader.idle());
+        let mut alerts = alerts.to_vec();
+        let services = services_of(&alerts, &shared, naming);
+        let present = keys(having_spans(&shared, &counter, &services, idle)).await?;
+        alerts.retain(|alert| !present.contains(&key(&alert.labels)));
+        let last_check = inputs.time.floor(SILENCE_CHECK_INTERVAL);
+        let is_check_due = inputs.time - last_check < inputs.group.interval;
+        if !alerts.iter().any(|alert| is_check_due || self.is_new(alert)) {
+            return Ok(alerts);
+        }
+
+        let services = services_of(&alerts, &shared, naming);
+        let service_labels = [&*naming.service, SERVICE_NAMESPACE].into_iter().chain(ENVIRONMENTS);
+        let service_labels: BTreeSet<_> = service_labels.collect();
+        let calls = [Matcher::equal(METRIC_NAME, &naming.calls)];
+        let week = Millis::from_duration(SILENCE);
+        let earlier = having_spans(&(&shared | &service_labels), &counter, &services, week);
+        let running = having_spans(&service_labels, &calls, &services, idle);
+        // An alert that several services share, or several environments, needs all of them to be silent.
+        let retired = format!("{earlier} and on ({}) {running}", listed(&service_labels));
+        let silent = keys(format!("{earlier} unless on ({}) ({retired})", listed(&shared))).await?;
+        alerts.retain(|alert| silent.contains(&key(&alert.labels)));
+        Ok(alerts)
+    }
+}
+
+/// The warning for a rule whose alerts go on without a result of its query. Those that are held for
+/// missing data have a warning of their own.
+pub(super) fn warning(alerts: &[Alert], missing: &MissingData, time: Timestamp) -> Option<String> {
+    let goes_on = |alert: &&Alert| {
+        alert.state().is_some()
+            && alert.keep_firing_since.is_none()
+            && alert.last_found_at.is_some_and(|found| found < time)
+    };
+    let count = alerts.iter().filter(goes_on).count();
+    (count > 0 && !missing.holds_alerts && missing.warning(time).is_none()).then(|| format!(
+        "alerts that go on without a result of the query: {count}. Their service has had no spans for an hour, and they end when it has some, or after a week"
+    ))
+}
+
+/// A matcher for the services of some alerts, or for any service if the alerts do not tell.
+fn services_of(alerts: &[&Alert], shared: &BTreeSet<&str>, naming: &Naming) -> Matcher {
+    let label = &*naming.service;
+    let names = alerts.iter().map(|alert| alert.labels.get(label));
+    let names: Option<BTreeSet<_>> = names.collect();
+    let names = names.filter(|names| shared.contains(label) && names.len() <= MAX_NAMED_SERVICES);
+    let named = names.and_then(|names| listing_matcher(label, MatchOp::Regex, names).ok());
+    named.unwrap_or_else(|| Matcher::new(label, MatchOp::NotEqual, "").expect("it is no pattern"))
+}
+
+/// The query for the values of some labels with which a counter has risen in the last `range`.
+fn having_spans(
+    labels: &BTreeSet<&str>,
+    counter: &[Matcher],
+    services: &Matcher,
+    range: Millis,
+) -> String {
+    let matchers: Vec<_> = counter.iter().chain([services]).map(Matcher::to_string).collect();
+    let selector = format!("{{{}}}[{}]", matchers.join(", "), format_duration(range));
+    format!("sum by ({}) (increase({selector})) > 0", listed(labels))
+}
+
+fn listed(labels: &BTreeSet<&str>) -> String {
+    labels.iter().copied().collect::<Vec<_>>().join(", ")
+}
