@@ -90,6 +90,11 @@ impl ClusterFacts for Facts {
             .collect()
     }
 
+    fn has_ignored_weights(&self, tenant: &Tenant) -> bool {
+        let metadata = self.cluster.metadata();
+        metadata.tenant_registry.restrictions.get(tenant).is_some_and(|own| own.has_ignored_weights)
+    }
+
     fn episodes(&self, tenant: &Tenant, metric: EvaluatorMetric) -> Vec<Episode> {
         self.rules.episodes(tenant, metric)
     }

@@ -81,7 +81,8 @@ impl Control {
             reports: reports.clone(),
             measured: Default::default(),
         });
-        let cardinality = Arc::new(Cardinality::new(cluster.clone(), series.clone()));
+        let cardinality =
+            Arc::new(Cardinality::new(cluster.clone(), series.clone(), usage.clone()));
         let learner =
             TemplateLearner::new(cluster.clone(), rules.clone(), series, cardinality.clone());
         let ca = Arc::new(CaRotation::new(cluster.clone(), identity));

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 use tributary_access::{Key, RegistryChange, Role, TenantSpec};
 use tributary_admin_proto::{RegistryChanged, TenantStatus};
 use tributary_metadata::{AuditEvent, MetadataCommand};
-use tributary_model::{Naming, Tenant};
+use tributary_model::{Naming, Sampling, Tenant};
 use tributary_proto::link::{Levels, TenantCounts};
 use tributary_proto::node::TenantUse;
 use tributary_raft::Cluster;
@@ -62,6 +62,8 @@ impl Tenants {
                 samples_per_second_limit: limits.samples_per_second,
                 label_sets_limit: limits.label_sets,
                 concurrent_queries_limit: limits.concurrent_queries,
+                has_unlimited_weights: !tenant.is_system()
+                    && tenant_registry.min_probability(&tenant).is_none(),
                 name,
             });
         }
@@ -72,7 +74,8 @@ impl Tenants {
     pub fn get(&self, name: &str) -> Result<(Tenant, TenantSpec), ControlError> {
         let tenant = self.find(name)?;
         let tenant_registry = self.cluster.access().tenant_registry();
-        let spec = tenant_registry.tenants.get(&tenant).cloned().unwrap_or_default();
+        let mut spec = tenant_registry.tenants.get(&tenant).cloned().unwrap_or_default();
+        spec.metrics.sampling.min_probability = tenant_registry.min_probability(&tenant);
         Ok((tenant, spec))
     }
 
@@ -93,7 +96,13 @@ impl Tenants {
             TenantSpec { has_collector_defaults, ..TenantSpec::default() }
         });
         let TenantSpec { revision, has_collector_defaults, .. } = known;
-        let spec = Box::new(TenantSpec { has_collector_defaults, ..spec(revision) });
+        let mut spec = Box::new(TenantSpec { has_collector_defaults, ..spec(revision) });
+        // A tenant of an earlier release may rely on a sampler with any probability.
+        let is_limited = tenant_registry.min_probability(&name).is_some();
+        // A tenant without a file may have all its data on other cores.
+        if is_limited || (!is_in_use && !self.has_data(&name).await) {
+            spec.metrics.sampling.min_probability.get_or_insert(Sampling::DEFAULT_MIN_PROBABILITY);
+        }
         if spec.needs_level_2() && !has_views {
             return Err(ControlError::Invalid(
                 "release 0.1.0 cannot read some of these settings: first run 'tributary ctl upgrade finish'"
@@ -113,6 +122,11 @@ impl Tenants {
             return Err(ControlError::ShorterRetention);
         }
         change_registry(&self.cluster, &self.status, RegistryChange::PutTenant { name, spec }).await
+    }
+
+    async fn has_data(&self, tenant: &Tenant) -> bool {
+        let by_node = self.usage.get().await.remove(tenant.as_str()).unwrap_or_default();
+        by_node.iter().any(|used| used.stored_bytes > 0 || used.memory_bytes > 0)
     }
 
     /// Deletes a tenant with its rules and its data. The data goes before the tenant's entry, so

@@ -55,6 +55,9 @@ pub trait ClusterFacts: Send + Sync {
     /// The warnings about a tenant's data in a time range that the cluster has lost.
     fn losses(&self, tenant: &Tenant, range: TimeRange) -> Vec<Warning>;
 
+    /// Whether the edges are ignoring the sampling probability of many spans of a tenant.
+    fn has_ignored_weights(&self, tenant: &Tenant) -> bool;
+
     /// A tenant's episodes of a metric. No two of them have the same labels.
     fn episodes(&self, tenant: &Tenant, metric: EvaluatorMetric) -> Vec<Episode>;
 }

@@ -84,6 +84,10 @@ impl ClusterFacts for FixedFacts {
         Vec::new()
     }
 
+    fn has_ignored_weights(&self, _: &Tenant) -> bool {
+        false
+    }
+
     fn episodes(&self, _: &Tenant, _: EvaluatorMetric) -> Vec<Episode> {
         Vec::new()
     }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use tributary_access::Fingerprint;
+use tributary_access::{Fingerprint, TenantSpec};
 use tributary_admin_proto::{CreateTokenRequest, JoinRequest, TokenInfo};
 use tributary_control::ControlError;
 use tributary_core::Options;
 use tributary_disk::memory::MemoryDisk;
 use tributary_metadata::{JoinRejection, Rejection, TokenFault};
-use tributary_model::Duration;
+use tributary_model::{Duration, Tenant};
 use tributary_runtime::testing::ManualClock;
 use tributary_time::Timestamp;
 use tributary_tls::pki::NodeKey;
@@ -107,4 +107,29 @@ async fn a_token_for_any_region_grants_no_host_of_a_core() {
         assert!(matches!(join("any", "eu", host).await, ControlError::Invalid(_)), "{host}");
     }
     assert!(join("any", "", "otlp.example.com").await.to_string().contains("--region"));
+}
+
+#[tokio::test]
+async fn only_a_tenant_of_an_earlier_release_stays_without_a_least_sampling_probability() {
+    for (level, of_default) in [(2, None), (3, Some(0.01))] {
+        let mut options = Options::default();
+        options.member.levels.newest = level;
+        let clock = Arc::new(ManualClock::at(Timestamp::EPOCH));
+        let core = start(MemoryDisk::new(), clock, options).await;
+        let tenants = &core.handle().control.tenants;
+        let limit = |name: &str| tenants.get(name).unwrap().1.metrics.sampling.min_probability;
+        let apply = async |name: &str, min_probability| {
+            let mut spec = TenantSpec::default();
+            spec.metrics.sampling.min_probability = min_probability;
+            let spec = |revision| TenantSpec { revision, ..spec };
+            tenants.apply(Tenant::new(name).unwrap(), spec, false).await.unwrap();
+            limit(name)
+        };
+        assert_eq!(limit("default"), of_default);
+        assert_eq!(apply("default", None).await, of_default);
+        assert_eq!(tenants.list().await[0].has_unlimited_weights, of_default.is_none());
+        assert_eq!(apply("shop", None).await, Some(0.01));
+        assert_eq!(apply("shop", Some(0.001)).await, Some(0.001));
+        assert_eq!(apply("shop", None).await, Some(0.01));
+    }
 }

@@ -34,9 +34,6 @@ pub(crate) struct Tenants {
     /// The pool of walkers, which decode and count spans, for all tenants without span processing
     /// of their own.
     usual_walkers: Arc<WalkerPool>,
-    /// The pool of walkers for the tenants that have no span processing of their own, but whose
-    /// span metrics have the label `job`.
-    walkers_with_job: Arc<WalkerPool>,
     pub(crate) groups: Arc<GroupTable>,
     pub(crate) model_calls: Arc<RecentCalls>,
     seed: u64,
@@ -89,11 +86,10 @@ impl Tenants {
         metrics: Arc<EdgeMetrics>,
         dedup: Dedup,
     ) -> Self {
-        let walkers = |config| Arc::new(WalkerPool::new(Arc::new(config), groups.clone(), seed));
+        let usual_walkers = WalkerPool::new(Arc::new(options.config.clone()), groups.clone(), seed);
         Tenants {
             access: options.access.clone(),
-            usual_walkers: walkers(options.config.clone()),
-            walkers_with_job: walkers(options.config.clone().with_job()),
+            usual_walkers: Arc::new(usual_walkers),
             groups,
             model_calls: Arc::default(),
             seed,
@@ -131,14 +127,16 @@ impl Tenants {
             Some(spec) => with_rules(&usual.config, &spec.metrics),
             None => (*usual.config).clone(),
         };
+        config.sampling.min_probability = tenant_registry.min_probability(tenant);
         if tenant_registry.metric_views(tenant).has_job {
             config = config.with_job();
         }
         let config = Config { names: Arc::new(service_names(tenant_registry, tenant)), ..config };
         // Walkers that stay keep their caches, and tenants with equal settings share them.
-        let walkers = [usual, &self.walkers_with_job]
+        let others = earlier.into_iter().chain(known.by_name.values());
+        let walkers = [usual]
             .into_iter()
-            .chain(earlier.map(|earlier| &earlier.walkers))
+            .chain(others.map(|other| &other.walkers))
             .find(|pool| *pool.config == config)
             .cloned();
         let updated = Arc::new(EdgeTenant {

@@ -74,6 +74,7 @@ impl EdgeHandle {
             let sampler = &self.tenants.access.span_names;
             sampler.offer(&request.tenant, service, name, *has_template, *spans);
         }
+        sender.account.ignore_weights(walked.ignored_weights);
         let items = answer.spans() + walked.invalid;
         let pending = PendingRequest {
             tenant: sender.account.tenant.clone(),

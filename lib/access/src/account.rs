@@ -70,6 +70,8 @@ pub struct Account {
     unflushed: Mutex<RecentBytes>,
     active_series: Mutex<ActiveSeries>,
     rejections: Mutex<Rejections>,
+    /// It is apart from the rejections, since these spans are counted, and anyone can cause them.
+    ignored_weights: Mutex<Rejections>,
 }
 
 impl Account {
@@ -87,6 +89,7 @@ impl Account {
             unflushed: Mutex::new(RecentBytes::new(Instant::now())),
             active_series: Mutex::new(ActiveSeries::new(Instant::now())),
             rejections: Mutex::default(),
+            ignored_weights: Mutex::default(),
         }
     }
 
@@ -112,6 +115,14 @@ impl Account {
     pub fn reject(&self, reason: &'static str, count: u64, message: &str) {
         if self.rejections.lock().add(reason, count, Instant::now()) {
             warn!(tenant = %self.tenant, reason, count, "data was rejected: {message}");
+        }
+    }
+
+    /// Counts sampling probabilities that are below the tenant's `min_probability`, and logs that
+    /// once a minute.
+    pub fn ignore_weights(&self, count: u64) {
+        if count > 0 && self.ignored_weights.lock().add("min_probability", count, Instant::now()) {
+            warn!(tenant = %self.tenant, count, "spans state a sampling probability below metrics.sampling.min_probability, which is ignored");
         }
     }
 
@@ -176,6 +187,7 @@ impl Account {
             cpus: cpu_rate.per_second(now) / 1e6,
             memory_bytes: self.memory_bytes(),
             stored_bytes: self.stored_bytes.get(),
+            ignored_weights: self.ignored_weights.lock().recent(now).into_values().sum(),
         }
     }
 

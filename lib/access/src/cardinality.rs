@@ -18,6 +18,9 @@ pub struct Restrictions {
     pub labels: BTreeMap<String, Vec<String>>,
     /// The services for which the edges send samples of span names.
     pub sampled_services: BTreeSet<String>,
+    /// True while the edges report that many spans state a sampling probability below the tenant's
+    /// `min_probability`. Its queries then warn.
+    pub has_ignored_weights: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

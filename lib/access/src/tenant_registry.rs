@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tributary_model::{Cutover, EdgeScope, MetricViews, TailSampling, Tenant};
+use tributary_model::{Cutover, EdgeScope, MetricViews, Sampling, TailSampling, Tenant};
 use tributary_span_names::{ServiceTemplates, TemplateChanges};
 
 use crate::cardinality::{Restrictions, TemplateMode, TenantTemplates};
@@ -31,6 +31,9 @@ pub struct TenantRegistry {
     /// Takes the place of [`TenantSpec::has_collector_defaults`] for the tenants that were never
     /// applied. It is true if the cluster has begun at format level 2 or later.
     pub has_collector_defaults: bool,
+    /// Whether the tenants that were never applied have the default `min_probability`. It is true if
+    /// the cluster has begun at format level 3 or later.
+    pub limits_weights: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,6 +152,14 @@ impl TenantRegistry {
         }
     }
 
+    /// The lowest sampling probability that the spans of a tenant may state, if it has such a limit.
+    pub fn min_probability(&self, tenant: &Tenant) -> Option<f64> {
+        match self.tenants.get(tenant) {
+            Some(spec) => spec.metrics.sampling.min_probability,
+            None => self.limits_weights.then_some(Sampling::DEFAULT_MIN_PROBABILITY),
+        }
+    }
+
     pub fn sampling(&self, tenant: &Tenant) -> Option<&TailSampling> {
         self.tenants.get(tenant)?.tail_sampling.as_ref()
     }
@@ -239,12 +250,9 @@ impl TenantRegistry {
         // The cores count again soon. Until then, a limit that was raised should not reject groups.
         let counted = |limits: Limits| (limits.label_sets, limits.label_values);
         if counted(self.limits(&name)) != counted(spec.limits) {
-            let Restrictions { sampled_services, .. } =
-                self.restrictions.remove(&name).unwrap_or_default();
-            self.set_restrictions(
-                name.clone(),
-                Restrictions { sampled_services, ..Restrictions::default() },
-            );
+            let earlier = self.restrictions.remove(&name).unwrap_or_default();
+            let kept = Restrictions { is_full: false, labels: BTreeMap::new(), ..earlier };
+            self.set_restrictions(name.clone(), kept);
         }
         self.tenants.insert(name, TenantSpec { revision: self.version + 1, ..spec });
         Ok(true)

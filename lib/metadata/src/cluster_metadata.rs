@@ -103,10 +103,12 @@ impl ClusterMetadata {
             let voters = voters.iter().copied().collect();
             placements.insert(*id, Placement { voters, learners, ..Placement::default() });
         }
-        let default_retention = Some(membership.settings.retention.into());
-        let has_collector_defaults = membership.level >= Levels::METRIC_VIEWS;
-        let tenant_registry =
-            TenantRegistry { default_retention, has_collector_defaults, ..TenantRegistry::first() };
+        let tenant_registry = TenantRegistry {
+            default_retention: Some(membership.settings.retention.into()),
+            has_collector_defaults: membership.level >= Levels::METRIC_VIEWS,
+            limits_weights: membership.level >= Levels::LIMITED_WEIGHTS,
+            ..TenantRegistry::first()
+        };
         let mut state = ClusterMetadata {
             membership,
             tenant_registry: Arc::new(tenant_registry),

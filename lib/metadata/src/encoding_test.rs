@@ -42,8 +42,10 @@ fn at(ms: i64) -> Timestamp {
 #[test]
 fn commands_and_checkpoints_keep_their_bytes() {
     let mut metadata = ClusterMetadata::first(Membership::first(1, core(1), 1, settings(1)));
-    // The line of the checkpoint is older than this field.
-    std::sync::Arc::make_mut(&mut metadata.tenant_registry).has_collector_defaults = false;
+    // The line of the checkpoint is older than these fields.
+    let registry = std::sync::Arc::make_mut(&mut metadata.tenant_registry);
+    registry.has_collector_defaults = false;
+    registry.limits_weights = false;
     let mut lines = String::new();
     for command in additions().into_iter().chain(access_additions()) {
         lines += &line(&command);
@@ -305,8 +307,12 @@ fn settings(factor: u64) -> Settings {
 
 fn restrictions(tenant: Tenant) -> RegistryChange {
     let labels = [("cart".into(), vec!["version".into()])].into();
-    let restrictions =
-        Restrictions { is_full: true, labels, sampled_services: ["pay".into()].into() };
+    let restrictions = Restrictions {
+        is_full: true,
+        labels,
+        sampled_services: ["pay".into()].into(),
+        has_ignored_weights: false,
+    };
     RegistryChange::SetRestrictions { tenant, restrictions }
 }
 

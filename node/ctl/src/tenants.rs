@@ -58,6 +58,7 @@ pub(crate) async fn run(command: TenantCommand) -> Result<()> {
                 Output::Json => print_json(&tenants.iter().map(to_json).collect()),
                 Output::Table => print_table(&tenants),
             }
+            warn_of_unlimited_weights(&tenants);
         }
         TenantCommand::Show { name, admin } => {
             let yaml = admin
@@ -168,6 +169,17 @@ fn to_json(tenant: &TenantStatus) -> serde_json::Value {
         "memory_bytes": total.memory_bytes,
         "stored_bytes": total.stored_bytes,
     })
+}
+
+fn warn_of_unlimited_weights(tenants: &[TenantStatus]) {
+    let unlimited = tenants.iter().filter(|tenant| tenant.has_unlimited_weights);
+    let names: Vec<_> = unlimited.map(|tenant| tenant.name.as_str()).collect();
+    if !names.is_empty() {
+        eprintln!(
+            "warning: a caller can make one request count as a million in these tenants, with the header tracestate: {}. Set metrics.sampling.min_probability in their files, for example to 0.01",
+            names.join(", ")
+        );
+    }
 }
 
 fn print_table(tenants: &[TenantStatus]) {

@@ -65,6 +65,9 @@ impl Levels {
     /// From this level on, nothing waits for a dead edge whose traffic other edges have taken over
     /// (decision 0142).
     pub const HANDOVERS: u32 = 3;
+    /// From this level on, the tenant registry says whose sampling weights are limited by default,
+    /// and whose are being ignored (decision 0144).
+    pub const LIMITED_WEIGHTS: u32 = 3;
 
     /// The level at which an edge with these levels and a cluster of `level` talk to each other.
     pub fn edge_level_in(self, level: u32) -> u32 {

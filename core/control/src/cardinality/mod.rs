@@ -16,11 +16,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
-use tributary_access::RegistryChange;
+use tributary_access::{RegistryChange, Restrictions};
 use tributary_admin_proto::CardinalityReport;
 use tributary_metadata::MetadataCommand;
 use tributary_model::Tenant;
-use tributary_proto::link::{CountLabelSets, LabelSetCounts, TenantCounts};
+use tributary_proto::link::{CountLabelSets, LabelSetCounts, Levels, TenantCounts};
 use tributary_query::source::SourceError;
 use tributary_raft::Cluster;
 use tributary_reader::Reader;
@@ -31,7 +31,7 @@ use tributary_time::{Millis, Timestamp};
 use self::report::Reporter;
 pub(crate) use self::restrictions::MAX_HONEST_NAMES;
 use self::restrictions::restrictions;
-use crate::usage::ask_others;
+use crate::usage::{UsageService, ask_others};
 
 const MIN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(120);
@@ -41,20 +41,26 @@ const PAUSE_FACTOR: u32 = 100;
 /// A count of label sets that has not covered each shard exactly once is discarded, unless this
 /// many in a row were inexact.
 const MAX_INEXACT: u32 = 3;
+/// How many sampling probabilities of a tenant the edges have to ignore before its queries warn. One
+/// request of a stranger causes fewer.
+const MANY_IGNORED_WEIGHTS: u64 = 100;
+/// The least interval at which all cores are asked for these numbers.
+const USAGE_INTERVAL: Duration = Duration::from_secs(30);
 
 type Counts = BTreeMap<String, TenantCounts>;
 
 pub struct Cardinality {
     cluster: Cluster,
     series: Reader,
+    usage: Arc<UsageService>,
     /// The latest counts of each tenant's label sets. They are empty unless this core leads the
     /// cluster metadata.
     latest: Mutex<Arc<Counts>>,
 }
 
 impl Cardinality {
-    pub(crate) fn new(cluster: Cluster, series: Reader) -> Self {
-        Cardinality { cluster, series, latest: Mutex::default() }
+    pub(crate) fn new(cluster: Cluster, series: Reader, usage: Arc<UsageService>) -> Self {
+        Cardinality { cluster, series, usage, latest: Mutex::default() }
     }
 
     /// Reports a tenant's label sets of today, compared with yesterday. Each list has its
@@ -105,6 +111,8 @@ impl Cardinality {
     pub(crate) async fn run(&self) -> Infallible {
         let mut pause = MIN_PAUSE;
         let mut inexact = 0;
+        let mut with_ignored_weights = BTreeSet::new();
+        let mut usage_read_at = Instant::now();
         loop {
             sleep(pause).await;
             pause = MIN_PAUSE;
@@ -115,9 +123,13 @@ impl Cardinality {
             let began = Instant::now();
             let (counts, is_exact) = self.count_today().await;
             pause = (PAUSE_FACTOR * began.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE);
+            if usage_read_at.elapsed() >= USAGE_INTERVAL {
+                with_ignored_weights = self.with_ignored_weights().await;
+                usage_read_at = Instant::now();
+            }
             inexact = if is_exact { 0 } else { inexact + 1 };
             if is_exact || inexact >= MAX_INEXACT {
-                self.restrict(&counts).await;
+                self.restrict(&counts, &with_ignored_weights).await;
                 *self.latest.lock() = Arc::new(counts);
             }
         }
@@ -161,7 +173,20 @@ impl Cardinality {
         Ok(())
     }
 
-    async fn restrict(&self, counts: &Counts) {
+    /// The tenants with many spans whose sampling probability the edges have ignored lately.
+    async fn with_ignored_weights(&self) -> BTreeSet<String> {
+        if self.cluster.membership().level < Levels::LIMITED_WEIGHTS {
+            return BTreeSet::new();
+        }
+        let mut usage = self.usage.get().await;
+        usage.retain(|_, by_node| {
+            let ignored = by_node.iter().map(|used| used.ignored_weights);
+            ignored.fold(0, u64::saturating_add) >= MANY_IGNORED_WEIGHTS
+        });
+        usage.into_keys().collect()
+    }
+
+    async fn restrict(&self, counts: &Counts, with_ignored_weights: &BTreeSet<String>) {
         let registry = self.cluster.access().tenant_registry();
         let counted = counts.keys().filter_map(|name| Tenant::new(name).ok());
         let nothing = TenantCounts::default();
@@ -169,7 +194,10 @@ impl Cardinality {
         {
             let before = registry.restrictions.get(&tenant).cloned().unwrap_or_default();
             let counts = counts.get(tenant.as_str()).unwrap_or(&nothing);
-            let restrictions = restrictions(&tenant, counts, &registry);
+            let restrictions = Restrictions {
+                has_ignored_weights: with_ignored_weights.contains(tenant.as_str()),
+                ..restrictions(&tenant, counts, &registry)
+            };
             if restrictions == before {
                 continue;
             }

@@ -34,7 +34,8 @@ pub(super) fn restrictions(
         (!labels.is_empty()).then(|| (name.to_string(), labels))
     });
     let labels: BTreeMap<_, _> = restricted.take(MAX_SERVICES).collect();
-    Restrictions { is_full, labels, sampled_services: sampled(tenant, services, registry) }
+    let sampled_services = sampled(tenant, services, registry);
+    Restrictions { is_full, labels, sampled_services, ..Restrictions::default() }
 }
 
 /// The max-min fair share of a limit: small services get what they have, and the others divide the

@@ -34,6 +34,7 @@ const ATTEMPTS: usize = 3;
 const ROUND_TRIPS_TO_SAVE: u32 = 4;
 /// How long an aggregation stays on this core after it has failed on several.
 const AVOIDED_FOR: Duration = Duration::from_secs(600);
+const IGNORED_WEIGHTS: &str = "counts may be too low, because in the last ten minutes some spans have stated a sampling probability below the tenant's limit, which was ignored: if your own sampler still keeps so few, lower metrics.sampling.min_probability in the tenant's file";
 
 /// Opens the shards at the first read, and gives the same ones to all later reads.
 pub(crate) struct TenantShards {
@@ -120,6 +121,9 @@ impl TenantShards {
         let mut warnings: Vec<_> = seen.warnings.iter().cloned().collect();
         drop(seen);
         warnings.extend(self.environment.facts.losses(&self.tenant, range));
+        if selector.reads_spans() && self.environment.facts.has_ignored_weights(&self.tenant) {
+            warnings.push(Warning::advice(IGNORED_WEIGHTS));
+        }
         warnings.extend(self.lag(&open, selector, range.to).warnings(range.from, &self.views));
         warnings
     }

@@ -202,14 +202,13 @@ impl Grouping {
         w.into_bytes()
     }
 
-    /// The weight that the sampling rate of a resource gives its spans. `None` if it has no rate.
+    /// The weight that the sampling rate of a resource states, without the tenant's limit. `None` if it has no rate.
     pub(super) fn stated_weight(
         &self,
         resource: &Resource,
     ) -> Option<Result<Weight, InvalidWeight>> {
         let (rate, _) = self.rate.as_ref()?.in_resource(resource)?;
-        let weight = Weight::from_rate(rate.parse().unwrap_or(f64::NAN));
-        Some(weight.and_then(|weight| self.limited(weight)))
+        Some(Weight::from_rate(rate.parse().unwrap_or(f64::NAN)))
     }
 
     /// Fails if a weight is greater than the tenant lets a span or a resource state.
@@ -309,7 +308,8 @@ impl Grouping {
         let key = InstanceKey { kind: group.kind, status: group.status, is_nested };
         self.rules.exclude(&mut group);
         let instance = self.instance_name(resource).map(|_| key);
-        let stated = self.stated_weight(resource).and_then(Result::ok);
+        let stated =
+            self.stated_weight(resource).and_then(|weight| self.limited(weight.ok()?).ok());
         let weight =
             stated.or_else(|| self.service_weights.get(service).copied()).unwrap_or(Weight::ONE);
         Some(SpanGroups {

@@ -58,6 +58,9 @@ pub struct Walked {
     /// Thresholds, sampling rates and values of sums that were ignored, because they are no valid
     /// numbers.
     pub invalid_numbers: u64,
+    /// Those of the `invalid_numbers` that are sampling probabilities below the tenant's
+    /// `min_probability`.
+    pub ignored_weights: u64,
     /// The slowest span of each cell, or empty if exemplars are switched off. A duration of zero
     /// means that the cell has none.
     pub exemplars: Vec<Exemplar>,

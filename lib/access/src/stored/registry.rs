@@ -24,9 +24,10 @@ stored_struct!(TenantRegistry {
     templates,
     default_retention,
     edge_scope,
-    has_collector_defaults
+    has_collector_defaults,
+    limits_weights
 });
-stored_struct!(Restrictions { is_full, labels, sampled_services });
+stored_struct!(Restrictions { is_full, labels, sampled_services, has_ignored_weights });
 stored_struct!(TenantTemplates { by_service });
 stored_struct!(ServiceTemplates { by_text });
 stored_struct!(Template { state, word_wildcards, added as added_ms });

@@ -23,12 +23,15 @@ pub struct Sampling {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, f64>,
     /// A span or a resource that states a lower probability is not believed. A trace state can
-    /// come from any caller of a service.
+    /// come from any caller of a service. The default for new tenants is 0.01.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_probability: Option<f64>,
 }
 
 impl Sampling {
+    /// The `min_probability` of a new tenant, with which one span counts as at most 100.
+    pub const DEFAULT_MIN_PROBABILITY: f64 = 0.01;
+
     /// The greatest weight that a span can state for itself. It allows for thresholds that were
     /// rounded to few digits.
     pub fn max_weight(&self) -> Weight {

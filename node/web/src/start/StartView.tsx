@@ -30,7 +30,7 @@ export function StartView() {
   const examination = records.isStale ? undefined : records.data?.examination;
 
   // Alerts and rejections describe the present, so a past range has none.
-  const { rejected = [], unreadableRules = [] } = (isLive.value && rejections.data) || {};
+  const { rejected = [], unreadableRules = [], advice = [] } = (isLive.value && rejections.data) || {};
   const { firing: allFiring = [], failed = [] } = (isLive.value && alerts.data) || {};
   const otherProblems = [
     failed.length > 0 && plural(failed.length, "failing rule"),
@@ -69,6 +69,7 @@ export function StartView() {
       {overview && !isEmpty && (
         <ModelsCard matchers={selectedMatchers()} regions={region.value === undefined ? undefined : [region.value]} />
       )}
+      {!isEmpty && <Warnings texts={advice} />}
       {isFirstUse ? <FirstMinutes /> : isEmpty && <p class="message">There are no spans in this range.</p>}
     </>
   );

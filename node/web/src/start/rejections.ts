@@ -41,10 +41,11 @@ function describe(reason: string, count: number): string {
 
 export function useRejections() {
   return useLoad("rejections", async (signal) => {
-    const { data, warnings = [] } = await api<Record<string, number>>("status/rejections", {}, { signal });
+    const { data, warnings = [], infos = [] } = await api<Record<string, number>>("status/rejections", {}, { signal });
     return {
       rejected: Object.entries(data).map(([reason, count]) => describe(reason, count)),
       unreadableRules: warnings,
+      advice: infos,
     };
   });
 }

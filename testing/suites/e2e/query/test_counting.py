@@ -8,6 +8,7 @@ import pytest
 from testing.harness import ROOT, otlp, write_file
 from testing.harness.client import CALLS, LATENCY, by_label
 from testing.harness.server import quick
+from testing.harness.waiting import eventually
 
 PREFIX = "llm_traces_span_metrics_"
 
@@ -75,6 +76,20 @@ def test_a_tenant_defines_sums_and_sampling_rates(server):
     server.await_total(f"{PREFIX}seen_spans_total{own}", 6)
     names = server.api("label/__name__/values", **{"match[]": own})["data"]
     assert {f"{PREFIX}upload_bytes_total", f"{PREFIX}instance_latency_bucket"} <= set(names)
+
+
+def test_a_probability_below_the_default_limit_is_ignored_and_queries_say_so(server):
+    configure(server, sampling={"attribute": "rate"})
+    end_ns, own = time.time_ns() - 60 * 10**9, CALLS + '{service_name="sampled"}'
+    send(server, otlp.spans(1, "sampled", "GET", end_ns), {"rate": "100"})
+    send(server, otlp.spans(1, "sampled", "GET", end_ns), {"rate": "1000000"})
+    server.await_total(own, 101)
+    assert "warnings" not in server.api("query", query=own)
+
+    send(server, otlp.spans(100, "sampled", "GET", end_ns), {"rate": "1000"})
+    [warning] = eventually(lambda: server.api("query", query=own).get("warnings"), 150)
+    assert "lower metrics.sampling.min_probability" in warning
+    assert "warnings" not in server.api("query", query="up")
 
 
 def test_the_example_rules_alert_on_the_budget_and_on_missing_prices(server):

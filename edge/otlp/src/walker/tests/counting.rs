@@ -61,7 +61,8 @@ fn rate_of_a_resource_below_the_least_probability_is_ignored_and_counted() {
         let folded = walker.fold(&bytes, &Tenant::default()).unwrap();
         assert_eq!(windows(&folded)[0].1, calls * 1024);
         let walked = walker.walker.walk(&bytes, &Tenant::default(), ARRIVAL);
-        assert_eq!(walked.unwrap().invalid_numbers, ignored);
+        let walked = walked.unwrap();
+        assert_eq!([walked.invalid_numbers, walked.ignored_weights], [ignored; 2]);
     }
 }
 

@@ -32,8 +32,9 @@ impl Walk<'_> {
     /// Gives a span without a valid sampling threshold the weight from its sampling rate attribute,
     /// if it has one.
     pub(super) fn with_rate(&mut self, measured: Measured) -> Measured {
-        let threshold = self.limited(measured.weight);
-        if matches!(threshold, Some(Ok(_))) {
+        let threshold = measured.weight;
+        if threshold.is_some_and(|weight| weight.and_then(|own| self.grouping.limited(own)).is_ok())
+        {
             return measured;
         }
         let rate = self.grouping.rate.as_ref();
@@ -44,13 +45,19 @@ impl Walk<'_> {
         Measured { weight: Some(Weight::from_rate(number(rate).unwrap_or(f64::NAN))), ..measured }
     }
 
-    /// Makes a weight invalid if it is greater than the tenant lets a span state.
+    /// Returns a weight that a span or a resource states, or counts why it is ignored.
     #[inline(always)]
-    fn limited(
-        &self,
-        weight: Option<Result<Weight, InvalidWeight>>,
-    ) -> Option<Result<Weight, InvalidWeight>> {
-        Some(weight?.and_then(|weight| self.grouping.limited(weight)))
+    pub(super) fn accept_weight(
+        &mut self,
+        stated: Option<Result<Weight, InvalidWeight>>,
+    ) -> Option<Weight> {
+        let stated = stated?;
+        let accepted = stated.and_then(|weight| self.grouping.limited(weight)).ok();
+        if accepted.is_none() {
+            self.walked.invalid_numbers += 1;
+            self.walked.ignored_weights += u64::from(stated.is_ok());
+        }
+        accepted
     }
 
     /// Counts a span in a cached group, in those that are derived from it, and in its instance.
@@ -105,9 +112,7 @@ impl Walk<'_> {
         let duration_ns = end_ns.saturating_sub(start_ns);
         self.walked.clamped += u64::from(end_ns < start_ns);
         self.walked.shortened += u64::from(self.cache.known.get(known).shortened);
-        let weight = self.limited(weight);
-        self.walked.invalid_numbers += u64::from(matches!(weight, Some(Err(_))));
-        let weight = weight.and_then(Result::ok).unwrap_or(usual_weight);
+        let weight = self.accept_weight(weight).unwrap_or(usual_weight);
         let duration =
             Observation { weight, ..Observation::from_duration(&self.config.layout, duration_ns) };
         let window = self.window(end_ns);

@@ -120,6 +120,7 @@ impl<'a> Walk<'a> {
                 overflowed: 0,
                 left_out: 0,
                 invalid_numbers: 0,
+                ignored_weights: 0,
                 exemplars: Vec::new(),
                 original_names: Vec::new(),
             },
@@ -150,7 +151,7 @@ impl Walk<'_> {
                 resource = resources.with_pod(resource, &pod, &self.grouping.names, class_of);
             }
             let stated = self.grouping.stated_weight(resources.get(resource));
-            self.walked.invalid_numbers += u64::from(matches!(stated, Some(Err(_))));
+            self.accept_weight(stated);
             each_message_range(bytes, range, RESOURCE_SPANS_SCOPE_SPANS, |range| {
                 self.models.block = range.clone();
                 each_message_range(bytes, range, SCOPE_SPANS_SPANS, |range| {
