@@ -15,7 +15,10 @@ use crate::status::ClusterStatus;
 
 /// How long the response to a change of the tenant registry waits for the running nodes.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
-const SPREAD_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The first pause between two polls. It doubles each time, since a poll asks all cores for their
+/// status.
+const FIRST_POLL_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_POLL_BACKOFF: Duration = Duration::from_millis(320);
 
 /// Changes the tenant registry, waits until the running nodes use the change, and names all nodes
 /// that do not.
@@ -38,6 +41,7 @@ pub(crate) async fn change_registry_with(
     let version = cluster.metadata().tenant_registry.version;
     let began = Instant::now();
     let edges = EdgeRegistry::new(cluster.clone(), status.clone());
+    let mut backoff = FIRST_POLL_BACKOFF;
     loop {
         let status = status.get().await;
         let edges = edges.list_from(&status).into_iter();
@@ -54,6 +58,7 @@ pub(crate) async fn change_registry_with(
                 behind: lagging.into_iter().map(|(name, ..)| name).collect(),
             });
         }
-        sleep(SPREAD_POLL_INTERVAL).await;
+        sleep(backoff).await;
+        backoff = MAX_POLL_BACKOFF.min(2 * backoff);
     }
 }
