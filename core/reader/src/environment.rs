@@ -32,12 +32,4 @@ impl Environment {
     pub(crate) fn configured_bounds_ns(&self, tenant: &Tenant) -> Option<Vec<u64>> {
         self.facts.bounds_ns(tenant).or_else(|| self.options.bounds_ns.clone())
     }
-
-    /// See [`Reader::history_revision`](crate::Reader::history_revision).
-    pub(crate) fn history_revision(&self, tenant: &Tenant) -> Option<u64> {
-        let is_current = self.others.as_deref().is_none_or(|others| others.elsewhere().is_empty());
-        let views = self.store.views();
-        (is_current && views.len() == usize::from(self.store.shards()))
-            .then(|| views.iter().map(|view| view.history_revision(tenant)).sum())
-    }
 }

@@ -126,6 +126,19 @@ impl QueryReads {
         Box::pin(Deletion::new(read.context(), &selection.matchers, read.range)).await
     }
 
+    /// A number that changes when late spans or a delete change a tenant's past. `None` if a shard
+    /// does not tell. It is a hint: it misses the changes in a replica that is copied again.
+    pub async fn history_revision(&self, tenant: &Tenant) -> Option<u64> {
+        self.shards_of(tenant).open().await.ok()?.history_revision()
+    }
+
+    fn shards_of(&self, tenant: &Tenant) -> Arc<TenantShards> {
+        Arc::clone(self.tenants.lock().entry(tenant.clone()).or_insert_with(|| {
+            let environment = Arc::clone(&self.environment);
+            Arc::new(TenantShards::new(environment, tenant.clone(), self.options.clone()))
+        }))
+    }
+
     fn begin(
         &self,
         tenant: &Tenant,
@@ -133,10 +146,7 @@ impl QueryReads {
         range: TimeRange,
         classify: Classify,
     ) -> SelectorRead<'_> {
-        let shards = Arc::clone(self.tenants.lock().entry(tenant.clone()).or_insert_with(|| {
-            let environment = Arc::clone(&self.environment);
-            Arc::new(TenantShards::new(environment, tenant.clone(), self.options.clone()))
-        }));
+        let shards = self.shards_of(tenant);
         shards.limits.charge(tenant);
         let selector = classify(matchers, &shards.views);
         let idle = self.environment.options.idle;

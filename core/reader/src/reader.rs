@@ -84,13 +84,6 @@ impl Reader {
         Freshness::read(&self.environment).await
     }
 
-    /// A number that changes when late spans or a delete change a tenant's past. `None` unless this
-    /// core can read all shards itself. It is a hint: it misses the changes in a replica that is
-    /// copied again.
-    pub fn history_revision(&self, tenant: &Tenant) -> Option<u64> {
-        self.environment.history_revision(tenant)
-    }
-
     /// Returns the statistics of all shards, and warnings about those that are missing. The groups
     /// and series of `tenant` are also counted by the `max_values` most frequent values of each
     /// label.

@@ -162,17 +162,18 @@ async fn the_alerts_of_an_slo_name_their_incident() {
 async fn only_late_spans_change_the_revision_of_the_history_and_they_are_examined_soon() {
     let never = 1..=1;
     let mut world = world_with("{ availability: off, latency: off }").await;
-    let revision = |world: &World| world.core.series.history_revision(&Tenant::default()).unwrap();
+    let revision =
+        async |world: &World| world.reads().history_revision(&Tenant::default()).await.unwrap();
     world.deliver(1, spans(-900..=0, &never), 0).await;
-    let with_history = revision(&world);
+    let with_history = revision(&world).await;
     run(&mut world, 10..=300, &never).await;
-    assert_eq!(revision(&world), with_history, "spans that are on time change nothing");
+    assert_eq!(revision(&world).await, with_history, "spans that are on time change nothing");
     let always = tributary_incidents::Period { start: Timestamp::EPOCH, end: Timestamp::MAX };
     let checked_at = world.core.rules.progress(&Tenant::default()).examination(always).checked_at;
     assert!(seconds(Timestamp::from_ms(checked_at.unwrap())) >= 270);
 
     world.deliver(1, spans(-2700..=-910, &(-1190..=-1080)), 300).await;
-    assert!(revision(&world) > with_history);
+    assert!(revision(&world).await > with_history);
     run(&mut world, 310..=390, &never).await;
     assert_eq!(times(&world), [(-1200, Some(-1080))]);
 }

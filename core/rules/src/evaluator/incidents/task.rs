@@ -194,21 +194,21 @@ impl IncidentTask {
     }
 
     /// Schedules the next check or replay of late data after `work` has taken `duration`. The
-    /// longer it has taken, the longer the pause.
-    fn pause_after(&mut self, work: Work<'_>, duration: Duration) {
+    /// longer it has taken, the longer the pause. `revision` is that of the history that it has read.
+    fn pause_after(&mut self, work: Work<'_>, duration: Duration, revision: Option<u64>) {
         match work {
-            Work::Follow(_) => self.compare_history(),
+            Work::Follow(_) => self.compare_history(revision),
             Work::Replay(priority) => {
                 self.context.resources.replays[priority as usize].spend(duration);
             }
             Work::CheckHistory(priority) => {
+                let tenants = self.context.metrics.examinations.lock().len() as u32;
+                let shared = (CHECK_INTERVAL_PER_TENANT * tenants).min(MAX_CHECK_PAUSE);
                 let (interval, factor) = if self.watcher.is_history_growing(priority) {
                     (GROWING_CHECK_INTERVAL, GROWING_PAUSE_FACTOR)
                 } else if self.began.elapsed() < YOUNG {
-                    (QUICK_CHECK_INTERVAL, CHECK_PAUSE_FACTOR)
+                    (QUICK_CHECK_INTERVAL.max(shared), CHECK_PAUSE_FACTOR)
                 } else {
-                    let tenants = self.context.metrics.examinations.lock().len() as u32;
-                    let shared = (CHECK_INTERVAL_PER_TENANT * tenants).min(MAX_CHECK_PAUSE);
                     (CHECK_INTERVAL.max(shared), CHECK_PAUSE_FACTOR)
                 };
                 let pause = (factor * duration).clamp(interval, MAX_CHECK_PAUSE);
@@ -219,11 +219,7 @@ impl IncidentTask {
 
     /// Postpones the checks for late data while the revision of the stored span metrics is the one
     /// that they last saw. When it changes, they are due at once.
-    fn compare_history(&mut self) {
-        // A step that lacks some data leaves it to the checks, although it was not late.
-        let is_complete = self.has_all_shards && self.error.is_none();
-        let revision = self.context.resources.source.history_revision(&self.tenant);
-        let revision = if is_complete { revision } else { None };
+    fn compare_history(&mut self, revision: Option<u64>) {
         let now = Instant::now();
         if self.watcher.confirm_history(revision, self.context.now()) {
             if self.began.elapsed() > YOUNG {
@@ -268,8 +264,11 @@ impl IncidentTask {
         let (origin, reads): (_, BoxFuture<'_, Result<(), SourceError>>) = match work {
             Work::Follow(present) => ("incidents", Box::pin(watcher.follow(&reader, present))),
             Work::CheckHistory(priority) => {
-                let revision = context.resources.source.history_revision(tenant);
-                let check = watcher.check_history(&reader, priority, revision, now);
+                let (source, reader) = (&source, &reader);
+                let check = async move {
+                    let revision = source.history_revision(reader.tenant).await;
+                    watcher.check_history(reader, priority, revision, now).await
+                };
                 ("late data for incidents", Box::pin(check))
             }
             Work::Replay(priority) => {
@@ -289,9 +288,12 @@ impl IncidentTask {
         {
             warn!(tenant = %self.tenant, error, "the search for incidents has failed, and is tried again");
         }
+        // A step that lacks some data leaves it to the checks, although it was not late.
+        let is_complete = needs_all_shards && error.is_none();
+        let revision = if is_complete { source.history_revision(&self.tenant).await } else { None };
         self.error = error;
         debug!(tenant = %self.tenant, ?work, ?duration, "incidents were searched");
-        self.pause_after(work, duration);
+        self.pause_after(work, duration, revision);
         self.context.metrics.examination_ms.add(duration.as_millis() as u64);
         self.save().await?;
         if self.error.is_some() {
