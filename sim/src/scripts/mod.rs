@@ -101,7 +101,7 @@ pub static SCRIPTS: &[Script] = scripts! {
     gray::a_core_that_misses_many_packets_gives_up_its_work { duration: LONGEST }
     gray::a_core_with_a_slow_disk_gives_up_its_work_and_gets_it_back { duration: LONGEST }
     gray::an_edge_that_reaches_only_a_slow_core_is_served {}
-    gray::equally_slow_disks_move_no_leadership {}
+    gray::equally_slow_disks_move_no_leadership { duration: LONGEST }
     gray::the_watchdog_stops_while_a_shard_is_unavailable { shards: 1, builtin_alerts: Some(gray::WATCHDOG), duration: LONGEST.saturating_mul(3) }
     stolen::a_stolen_edge_harms_no_other_tenant { shards: 4, cores: 4, duration: LONGEST.saturating_mul(4) }
     stolen::a_stolen_edge_writes_into_no_other_region { shards: 4, cores: 4, duration: LONGEST.saturating_mul(4) }
