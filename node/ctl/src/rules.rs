@@ -204,7 +204,11 @@ async fn list(tenant_args: &TenantArgs) -> Result<ListRulesResponse> {
 async fn pause(TenantArgs { tenant, admin }: TenantArgs, includes_slos: bool) -> Result<()> {
     let request = PauseRulesRequest { tenant: tenant.clone(), includes_slos };
     admin.call(async |core| core.pause_rules(request).await).await?;
-    let paused = if includes_slos { "rules, SLOs and incidents" } else { "rules" };
+    let paused = match tenant.as_str() {
+        "system" => "own rules, and not the built-in alerts,",
+        _ if includes_slos => "rules, SLOs and incidents",
+        _ => "rules",
+    };
     match admin.output {
         Output::Json => print_json(&json!({ "paused": tenant })),
         Output::Table => println!(
