@@ -8,7 +8,7 @@
 
 mod bias;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::{Labels, METRIC_NAME};
 use tributary_selection::Matcher;
@@ -60,6 +60,8 @@ pub struct Source {
     /// The labels that the query preserves: a result has the same values of them as all the series
     /// of this source from which it is computed.
     shared: Grouping,
+    /// The labels that recording rules have given to all results that come from this source.
+    recorded_labels: Vec<(String, String)>,
 }
 
 /// A callback that returns the lineage of the series that a selector reads, if recording rules
@@ -85,6 +87,14 @@ impl Source {
         result.iter().filter(|(name, _)| self.shares(name))
     }
 
+    /// Whether a result with these labels may come from this source.
+    pub fn may_yield(&self, result: &Labels) -> bool {
+        let value_of = |name: &str| result.get(name).unwrap_or_default();
+        let mut on_shared = self.matchers.iter().filter(|matcher| self.shares(matcher.name()));
+        on_shared.all(|matcher| matcher.matches(value_of(matcher.name())))
+            && self.recorded_labels.iter().all(|(name, value)| value_of(name) == value)
+    }
+
     fn shares(&self, label: &str) -> bool {
         match &self.shared {
             Grouping::By(names) => names.iter().any(|name| name == label),
@@ -95,6 +105,7 @@ impl Source {
     }
 
     fn group(&mut self, grouping: &Grouping) {
+        self.recorded_labels.retain(|(name, _)| grouping.keeps(name));
         match (grouping, &mut self.shared) {
             (Grouping::By(names), _) => {
                 let shared = names.iter().filter(|name| self.shares(name));
@@ -126,10 +137,13 @@ impl Lineage {
     /// About the memory that the lineage takes.
     pub fn bytes(&self) -> usize {
         let mut bytes = size_of_val(&*self.sources);
-        for Source { matchers, shared, .. } in &self.sources {
+        for Source { matchers, shared, recorded_labels, .. } in &self.sources {
             let (Grouping::By(names) | Grouping::Without(names)) = shared;
             bytes += size_of_val(&**matchers) + size_of_val(&**names);
             bytes += names.iter().map(String::len).sum::<usize>();
+            bytes += size_of_val(&**recorded_labels);
+            bytes +=
+                recorded_labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
             bytes += matchers.iter().map(|own| own.name().len() + own.value().len()).sum::<usize>();
         }
         bytes
@@ -139,6 +153,15 @@ impl Lineage {
     #[must_use]
     pub fn without_labels(self, labels: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.grouped(&Grouping::Without(labels.into_iter().map(Into::into).collect()))
+    }
+
+    /// Returns the lineage of the same results after a recording rule has added these labels.
+    #[must_use]
+    pub fn with_recorded_labels(mut self, labels: &BTreeMap<String, String>) -> Self {
+        for source in &mut self.sources {
+            source.recorded_labels.extend(labels.clone());
+        }
+        self
     }
 
     /// Returns the lineage of only those results that a selector matches.
@@ -171,8 +194,11 @@ impl Lineage {
     fn joined(mut self, other: Lineage, bias: Bias) -> Self {
         let key = |source: &Source| {
             let matchers: Vec<_> = source.matchers.iter().map(Matcher::to_string).collect();
-            let Source { shared, can_mislead, is_tested_for_being_low, .. } = source;
-            format!("{matchers:?} {shared:?} {can_mislead} {is_tested_for_being_low}")
+            let Source { shared, can_mislead, is_tested_for_being_low, recorded_labels, .. } =
+                source;
+            format!(
+                "{matchers:?} {shared:?} {can_mislead} {is_tested_for_being_low} {recorded_labels:?}"
+            )
         };
         if !self.sources.is_empty() && !other.sources.is_empty() {
             let known: BTreeSet<_> = self.sources.iter().map(key).collect();
@@ -231,8 +257,13 @@ impl Lineage {
 }
 
 fn every_series(matchers: Vec<Matcher>) -> Source {
-    let shared = Grouping::Without(Vec::new());
-    Source { matchers, can_mislead: false, is_tested_for_being_low: false, shared }
+    Source {
+        matchers,
+        can_mislead: false,
+        is_tested_for_being_low: false,
+        shared: Grouping::Without(Vec::new()),
+        recorded_labels: Vec::new(),
+    }
 }
 
 fn plan_lineage(plan: &Plan, recorded: Recorded<'_>) -> Lineage {

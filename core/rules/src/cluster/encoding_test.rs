@@ -157,3 +157,10 @@ fn handovers_keep_their_bytes() {
             10021a050a01611003"#]],
     );
 }
+
+#[test]
+fn time_at_which_an_alert_was_last_found_keeps_its_bytes() {
+    let message = proto::Alert { last_found_ms: Some(9), ..proto::Alert::default() };
+    assert_eq!(prost::Message::encode_to_vec(&message), [0x40, 9]);
+    assert_eq!(write_alert(&read_alert(message)).last_found_ms, Some(9));
+}

@@ -96,7 +96,12 @@ impl Lineages {
             }
             let known = self.rules.get(&writer.id_of(rule));
             let own = known.map(|known| known.lineage.clone().selected_by(selector));
-            let own = own.unwrap_or_default();
+            let mut own = own.unwrap_or_default();
+            let label_bytes = rule.labels.iter().map(|(name, value)| name.len() + value.len());
+            let copied_bytes = own.sources.len() * label_bytes.sum::<usize>();
+            if rule.alerting.is_none() && copied_bytes <= *left_bytes {
+                own = own.with_recorded_labels(&rule.labels);
+            }
             let union = if let Some(all) = all { all.union(own) } else { own };
             *left_bytes = left_bytes.saturating_sub(union.bytes());
             all = Some(union);

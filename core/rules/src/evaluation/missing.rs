@@ -6,10 +6,10 @@ use std::sync::Arc;
 use tributary_model::{Labels, rfc3339};
 use tributary_query::Source;
 use tributary_reader::FedSeries;
+use tributary_selection::Matcher;
 use tributary_time::{Millis, Timestamp};
 
 use super::alert::Alert;
-use super::silence::LowTest;
 
 /// For how long after its watermark a late edge keeps alerts from firing and from being resolved.
 const EDGE_HOLD: Millis = Millis::DAY;
@@ -23,6 +23,15 @@ pub(crate) struct MissingData {
     pub(crate) holds_alerts: bool,
     /// Set if the rule alerts on too little traffic, so that it lacks the series of silent services.
     pub(crate) low_test: Option<Arc<LowTest>>,
+}
+
+/// The part of an alerting rule that tests rates for being low.
+#[derive(Debug)]
+pub(crate) struct LowTest {
+    /// The selectors whose rates are tested, directly or through recording rules.
+    pub(crate) sources: Vec<Source>,
+    /// The selectors of the rule's own query that lead to the `sources`.
+    pub(crate) selectors: Vec<Vec<Matcher>>,
 }
 
 #[derive(Clone, Debug)]

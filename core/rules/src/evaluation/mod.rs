@@ -32,7 +32,7 @@ pub(crate) use self::error::EvaluationError;
 use self::error::MESSAGE_CHARS;
 use self::expander::Expander;
 pub(crate) use self::lane::Lane;
-pub(crate) use self::missing::{LateEdge, MissingData};
+pub(crate) use self::missing::{LateEdge, LowTest, MissingData};
 pub(crate) use self::oversized::Oversized;
 pub(crate) use self::own_memory::OwnMemory;
 pub use self::own_memory::WrapQuery;
@@ -41,8 +41,7 @@ use self::querier::{Found, RuleQuery};
 pub(crate) use self::querier::{Querier, Stored};
 use self::results::series_bytes;
 pub(crate) use self::results::{Points, Results, is_close, is_stale};
-pub(crate) use self::silence::LowTest;
-use self::silence::Silence;
+use self::silence::SilenceCheck;
 pub use self::state::{Gap, GroupState, RuleState};
 use crate::definition::{Alerting, Rule, RuleGroup};
 use crate::shortened::shortened;
@@ -256,8 +255,8 @@ impl Inputs<'_> {
                         && !is_held(alert)
                 };
                 let vanished: Vec<_> = alerts.iter().filter(is_gone).collect();
-                let silence = Silence { test, inputs: self, rule, alerting, results };
-                for alert in Box::pin(silence.lasting(&vanished)).await? {
+                let check = SilenceCheck { test, inputs: self, rule, alerting, results };
+                for alert in Box::pin(check.lasting(&vanished)).await? {
                     current.insert(alert.labels.clone(), alert);
                 }
             }

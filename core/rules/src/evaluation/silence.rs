@@ -14,6 +14,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tokio::time::timeout;
 use tributary_model::{Labels, METRIC_NAME, Naming, SERVICE_NAMESPACE};
 use tributary_query::{ParsedQuery, Source};
 use tributary_reader::{ENVIRONMENTS, LE, Reader, SILENCE, Selector, listing_matcher};
@@ -24,7 +25,7 @@ use super::Inputs;
 use super::alert::Alert;
 use super::error::EvaluationError;
 use super::expander::Expander;
-use super::missing::MissingData;
+use super::missing::{LowTest, MissingData};
 use super::querier::{RuleQuery, is_temporary};
 use super::results::Results;
 use crate::definition::{Alerting, Rule};
@@ -32,25 +33,14 @@ use crate::duration::format_duration;
 
 /// The most services that a query names. For more, it reads all.
 const MAX_NAMED_SERVICES: usize = 100;
-/// The most sources of a rule that are examined.
-const MAX_SOURCES: usize = 8;
 /// How often the rule's query runs again at one timestamp at most. It runs once for all alerts that
 /// have vanished at the same time, beginning with the latest.
 const MAX_REPEATED_QUERIES: usize = 16;
 /// The interval at which a week of spans is read again for the same alerts.
 const SILENCE_CHECK_INTERVAL: Millis = Millis::from_mins(5);
 
-/// The part of an alerting rule that tests rates for being low.
-#[derive(Debug)]
-pub(crate) struct LowTest {
-    /// The selectors whose rates are tested, directly or through recording rules.
-    pub(crate) sources: Vec<Source>,
-    /// The selectors of the rule's own query that lead to the `sources`.
-    pub(crate) selectors: Vec<Vec<Matcher>>,
-}
-
 /// The examination of a rule's alerts at one timestamp.
-pub(super) struct Silence<'a> {
+pub(super) struct SilenceCheck<'a> {
     pub(super) test: &'a LowTest,
     pub(super) inputs: &'a Inputs<'a>,
     pub(super) rule: &'a Rule,
@@ -58,11 +48,23 @@ pub(super) struct Silence<'a> {
     pub(super) results: &'a Results,
 }
 
-impl Silence<'_> {
+/// What the spans of one source say about some alerts.
+#[derive(Default)]
+struct Findings<'a> {
+    /// The alerts whose series still have spans.
+    with_spans: Vec<&'a Alert>,
+    /// The alerts whose series have all ended, and have belonged to a silent service.
+    silent: Vec<&'a Alert>,
+}
+
+impl SilenceCheck<'_> {
     /// Returns those of the `vanished` alerts that go on because their service is silent. Fails if
     /// that may be known at the next timestamp, so that the rule's alerts stay as they are.
     pub(super) async fn lasting(&self, vanished: &[&Alert]) -> Result<Vec<Alert>, EvaluationError> {
-        let lasting = match self.examine(vanished).await {
+        // All queries together get the time of one.
+        let limit = self.inputs.querier.engine.options().timeout;
+        let examined = timeout(limit, self.examine(vanished)).await;
+        let lasting = match examined.unwrap_or(Err(EvaluationError::Timeout(limit))) {
             Ok(lasting) => lasting,
             Err(error @ EvaluationError::Timeout(_)) => return Err(error),
             Err(EvaluationError::Query(error)) if is_temporary(&error) => {
@@ -76,18 +78,22 @@ impl Silence<'_> {
                 vanished.iter().copied().filter(is_known).collect()
             }
         };
-        Ok(lasting.into_iter().cloned().collect())
+        let with_time =
+            |alert: &Alert| Alert { last_found_at: Some(self.found_at(alert)), ..alert.clone() };
+        Ok(lasting.into_iter().map(with_time).collect())
     }
 
     async fn examine<'a>(&self, vanished: &[&'a Alert]) -> Result<Vec<&'a Alert>, EvaluationError> {
         let stored = self.inputs.querier.stored.as_ref().filter(|_| !vanished.is_empty());
         let Some(stored) = stored else { return Ok(Vec::new()) };
         let mut silent = BTreeMap::new();
-        for source in self.test.sources.iter().take(MAX_SOURCES) {
-            for alert in self.silent_in(source, &stored.reader, vanished).await? {
-                silent.insert(&alert.labels, alert);
-            }
+        let mut with_spans = BTreeSet::new();
+        for source in &self.test.sources {
+            let findings = self.examine_source(source, &stored.reader, vanished).await?;
+            with_spans.extend(findings.with_spans.into_iter().map(|alert| &alert.labels));
+            silent.extend(findings.silent.into_iter().map(|alert| (&alert.labels, alert)));
         }
+        silent.retain(|labels, _| !with_spans.contains(labels));
         let mut silent: Vec<_> = silent.into_values().collect();
         silent.sort_by_key(|alert| Reverse(self.found_at(alert)));
         let by_time: Vec<_> =
@@ -109,7 +115,7 @@ impl Silence<'_> {
         &self,
         time: Timestamp,
     ) -> Result<BTreeSet<Labels>, EvaluationError> {
-        let Silence { test, inputs, rule, alerting, results } = *self;
+        let SilenceCheck { test, inputs, rule, alerting, results } = *self;
         let parsed = ParsedQuery::new(&rule.query).map_err(EvaluationError::Query)?;
         let pinned = parsed.pinned(test.selectors.clone(), time);
         let query = RuleQuery { text: &rule.query, parsed: Some(&pinned) };
@@ -133,19 +139,20 @@ impl Silence<'_> {
             .is_none_or(|found| found + self.inputs.group.interval >= self.inputs.time)
     }
 
-    /// The alerts whose series of one source have all ended, and have belonged to a silent service.
-    async fn silent_in<'a>(
+    async fn examine_source<'a>(
         &self,
         source: &Source,
         reader: &Reader,
         alerts: &[&'a Alert],
-    ) -> Result<Vec<&'a Alert>, EvaluationError> {
+    ) -> Result<Findings<'a>, EvaluationError> {
         let inputs = self.inputs;
+        let mut alerts = alerts.to_vec();
+        alerts.retain(|alert| source.may_yield(&alert.labels));
         let selector = Selector::new(&source.matchers, &reader.views(&inputs.querier.lane.tenant));
-        if !selector.reads_spans() {
-            return Ok(Vec::new());
+        if alerts.is_empty() || !selector.reads_spans() {
+            return Ok(Findings::default());
         }
-        let shared = alerts.iter().flat_map(|alert| source.shared_labels(&alert.labels));
+        let shared = alerts.iter().copied().flat_map(|alert| source.shared_labels(&alert.labels));
         let shared: BTreeSet<_> = shared.map(|(name, _)| name).filter(|name| *name != LE).collect();
         let key = |labels: &Labels| {
             Labels::from_pairs(labels.iter().filter(|(name, _)| shared.contains(name)))
@@ -164,14 +171,14 @@ impl Silence<'_> {
             counter.push(Matcher::equal(METRIC_NAME, &naming.calls));
         }
         let idle = Millis::from_duration(reader.idle());
-        let mut alerts = alerts.to_vec();
         let services = services_of(&alerts, &shared, naming);
         let present = keys(having_spans(&shared, &counter, &services, idle)).await?;
-        alerts.retain(|alert| !present.contains(&key(&alert.labels)));
+        let with_spans =
+            alerts.extract_if(.., |alert| present.contains(&key(&alert.labels))).collect();
         let last_check = inputs.time.floor(SILENCE_CHECK_INTERVAL);
         let is_check_due = inputs.time - last_check < inputs.group.interval;
         if !alerts.iter().any(|alert| is_check_due || self.is_new(alert)) {
-            return Ok(alerts);
+            return Ok(Findings { with_spans, silent: alerts });
         }
 
         let services = services_of(&alerts, &shared, naming);
@@ -185,7 +192,7 @@ impl Silence<'_> {
         let retired = format!("{earlier} and on ({}) {running}", listed(&service_labels));
         let silent = keys(format!("{earlier} unless on ({}) ({retired})", listed(&shared))).await?;
         alerts.retain(|alert| silent.contains(&key(&alert.labels)));
-        Ok(alerts)
+        Ok(Findings { with_spans, silent: alerts })
     }
 }
 

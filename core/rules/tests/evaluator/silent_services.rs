@@ -4,6 +4,7 @@
 use std::ops::Range;
 
 use expect_test::expect;
+use tributary_model::Tenant;
 
 use crate::world::{Spans, World};
 use crate::{CALLS, ELAPSED};
@@ -99,4 +100,48 @@ async fn alert_ends_a_week_after_the_last_span() {
         605123 resolved A cart
     "#]]
     .assert_eq(&world.pages());
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_service_does_not_hold_the_alert_of_another_recording_rule() {
+    let recording = |service: &str| {
+        let rate = format!("sum(rate({CALLS}{{service_name=\"{service}\"}}[2m]))");
+        format!("{{ record: each, expr: '{rate}', labels: {{ team: {service} }} }}")
+    };
+    let mut rules: Vec<_> = (0..8).map(|number| recording(&format!("other-{number}"))).collect();
+    rules.extend([recording("cart"), recording("pay"), "{ alert: A, expr: 'each == 0' }".into()]);
+    let mut world = start(&rules.join(", ")).await;
+    deliver(&mut world, STOP_S..4100, false).await;
+    // Now `pay` has a short outage too.
+    for end_s in (4100..4300).step_by(20) {
+        world.until(end_s + 3).await;
+        world.deliver(1, [], end_s).await;
+    }
+    deliver(&mut world, 4300..4400, false).await;
+    expect![[r#"
+        443 firing A cart
+        4223 firing A pay
+        4343 resolved A pay
+    "#]]
+    .assert_eq(&world.pages());
+}
+
+#[tokio::test(start_paused = true)]
+async fn healing_keeps_the_alert_of_a_silent_service() {
+    let copied = "labels: { service_name: '{{ $labels.service_name }}' }";
+    let mut world = start(&format!("{{ alert: A, expr: 'requests == 0', {copied} }}")).await;
+    deliver(&mut world, STOP_S..4200, false).await;
+    // The edge is cut off, and then delivers its backlog.
+    world.until(4500).await;
+    let pay = |end_s| Spans { service: "pay", end_s, fast: 1, slow: 0, failed: 0 };
+    world.deliver(1, (4200..4500).step_by(20).map(pay), 4480).await;
+    deliver(&mut world, 4500..4700, false).await;
+    let healings = world.core.rules.backfills(&Tenant::default());
+    assert!(
+        matches!(&healings[..], [only] if only.is_finished && only.errors.is_empty()),
+        "{healings:?}"
+    );
+    let firing: Vec<_> = (420..=4620).step_by(60).map(|time_s| (time_s, Some(1.0))).collect();
+    assert_eq!(world.samples("ALERTS{service_name='cart'}").await[..firing.len()], firing);
+    assert!(!world.pages().contains("resolved A"), "{}", world.pages());
 }
