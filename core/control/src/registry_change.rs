@@ -7,6 +7,7 @@ use tributary_access::RegistryChange;
 use tributary_admin_proto::RegistryChanged;
 use tributary_metadata::MetadataCommand;
 use tributary_raft::Cluster;
+use tributary_runtime::Backoff;
 use tributary_tls::pki::PeerName;
 
 use crate::edges::EdgeRegistry;
@@ -15,10 +16,8 @@ use crate::status::ClusterStatus;
 
 /// How long the response to a change of the tenant registry waits for the running nodes.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
-/// The first pause between two polls. It doubles each time, since a poll asks all cores for their
-/// status.
-const FIRST_POLL_BACKOFF: Duration = Duration::from_millis(20);
-const MAX_POLL_BACKOFF: Duration = Duration::from_millis(320);
+/// The pauses between polls grow, since each poll asks all cores for their status.
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(320));
 
 /// Changes the tenant registry, waits until the running nodes use the change, and names all nodes
 /// that do not.
@@ -41,7 +40,7 @@ pub(crate) async fn change_registry_with(
     let version = cluster.metadata().tenant_registry.version;
     let began = Instant::now();
     let edges = EdgeRegistry::new(cluster.clone(), status.clone());
-    let mut backoff = FIRST_POLL_BACKOFF;
+    let mut backoff = POLL_BACKOFF;
     loop {
         let status = status.get().await;
         let edges = edges.list_from(&status).into_iter();
@@ -58,7 +57,6 @@ pub(crate) async fn change_registry_with(
                 behind: lagging.into_iter().map(|(name, ..)| name).collect(),
             });
         }
-        sleep(backoff).await;
-        backoff = MAX_POLL_BACKOFF.min(2 * backoff);
+        sleep(backoff.next_delay()).await;
     }
 }

@@ -62,8 +62,7 @@ impl Tenants {
                 samples_per_second_limit: limits.samples_per_second,
                 label_sets_limit: limits.label_sets,
                 concurrent_queries_limit: limits.concurrent_queries,
-                has_unlimited_weights: !tenant.is_system()
-                    && tenant_registry.min_probability(&tenant).is_none(),
+                has_unlimited_weights: tenant_registry.has_unlimited_weights(&tenant),
                 name,
             });
         }
@@ -88,7 +87,8 @@ impl Tenants {
         force: bool,
     ) -> Result<RegistryChanged, ControlError> {
         let tenant_registry = self.cluster.latest_metadata().await?.tenant_registry.clone();
-        let is_in_use = self.find_in_use(name.as_str()).is_ok();
+        let is_in_use =
+            self.find_in_use(name.as_str()).is_ok() || self.has_data_elsewhere(&name).await;
         let has_views = self.cluster.membership().level >= Levels::METRIC_VIEWS;
         let known = tenant_registry.tenants.get(&name).cloned().unwrap_or_else(|| {
             let has_collector_defaults =
@@ -98,9 +98,7 @@ impl Tenants {
         let TenantSpec { revision, has_collector_defaults, .. } = known;
         let mut spec = Box::new(TenantSpec { has_collector_defaults, ..spec(revision) });
         // A tenant of an earlier release may rely on a sampler with any probability.
-        let is_limited = tenant_registry.min_probability(&name).is_some();
-        // A tenant without a file may have all its data on other cores.
-        if is_limited || (!is_in_use && !self.has_data(&name).await) {
+        if !is_in_use || tenant_registry.min_probability(&name).is_some() {
             spec.metrics.sampling.min_probability.get_or_insert(Sampling::DEFAULT_MIN_PROBABILITY);
         }
         if spec.needs_level_2() && !has_views {
@@ -124,7 +122,12 @@ impl Tenants {
         change_registry(&self.cluster, &self.status, RegistryChange::PutTenant { name, spec }).await
     }
 
-    async fn has_data(&self, tenant: &Tenant) -> bool {
+    /// Whether a tenant has data in the shards that this core lacks.
+    async fn has_data_elsewhere(&self, tenant: &Tenant) -> bool {
+        let store = self.cluster.store();
+        if store.views().len() == usize::from(store.shards()) {
+            return false;
+        }
         let by_node = self.usage.get().await.remove(tenant.as_str()).unwrap_or_default();
         by_node.iter().any(|used| used.stored_bytes > 0 || used.memory_bytes > 0)
     }

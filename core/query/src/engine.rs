@@ -29,6 +29,7 @@ use crate::holds::Holds;
 use crate::memory::MemoryCheck;
 use crate::options::Options;
 use crate::parse::parse;
+use crate::parsed_query::ParsedQuery;
 use crate::plan::{KeptFirst, Op, Plan, PlanStep, Root, Scan, compile};
 use crate::report::TARGET;
 use crate::source::{Grouping, MAX_HOLD, Selection, Series, SeriesSource};
@@ -39,27 +40,6 @@ use crate::steps::{MAX_DISTANCE, Steps};
 pub struct Params {
     /// If true, each series is used up to its latest sample, even where data is still incomplete.
     pub latency_offset_zero: bool,
-}
-
-/// A query that is parsed once and evaluated often, as that of a rule is.
-#[derive(Clone, Debug)]
-pub struct ParsedQuery {
-    tree: Arc<Expr>,
-    /// The selectors that are read at a fixed time.
-    pinned: Option<(Vec<Vec<Matcher>>, Timestamp)>,
-}
-
-impl ParsedQuery {
-    pub fn new(query: &str) -> Result<Self, Error> {
-        Ok(ParsedQuery { tree: Arc::new(parse(query)?), pinned: None })
-    }
-
-    /// The query in which some selectors are read at a fixed time, as with the modifier `@`, unless they
-    /// have an offset.
-    #[must_use]
-    pub fn pinned(self, selectors: Vec<Vec<Matcher>>, time: Timestamp) -> Self {
-        ParsedQuery { pinned: Some((selectors, time)), ..self }
-    }
 }
 
 #[derive(Clone, Debug, Default)]

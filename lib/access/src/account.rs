@@ -70,7 +70,8 @@ pub struct Account {
     unflushed: Mutex<RecentBytes>,
     active_series: Mutex<ActiveSeries>,
     rejections: Mutex<Rejections>,
-    /// It is apart from the rejections, since these spans are counted, and anyone can cause them.
+    /// The sampling probabilities that were too low. They are no rejections, since their spans are
+    /// counted, and any caller of a service can cause them.
     ignored_weights: Mutex<Rejections>,
 }
 

@@ -160,6 +160,11 @@ impl TenantRegistry {
         }
     }
 
+    /// Whether one span of a tenant can state any sampling weight. The tenant `system` has no spans.
+    pub fn has_unlimited_weights(&self, tenant: &Tenant) -> bool {
+        !tenant.is_system() && self.min_probability(tenant).is_none()
+    }
+
     pub fn sampling(&self, tenant: &Tenant) -> Option<&TailSampling> {
         self.tenants.get(tenant)?.tail_sampling.as_ref()
     }

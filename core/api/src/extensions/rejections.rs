@@ -21,8 +21,8 @@ pub(crate) async fn rejections(api: TenantApi) -> Result<Response, ApiError> {
         let sum = by_reason.entry(reason).or_default();
         *sum = sum.saturating_add(count);
     }
-    let limit = api.storage().cluster.metadata().tenant_registry.min_probability(api.tenant());
-    let is_unlimited = limit.is_none() && !api.tenant().is_system();
+    let metadata = api.storage().cluster.metadata();
+    let is_unlimited = metadata.tenant_registry.has_unlimited_weights(api.tenant());
     let infos = if is_unlimited { vec![UNLIMITED_WEIGHTS.to_owned()] } else { Vec::new() };
     success(by_reason, &api.unreadable_rule_files(), &infos)
 }

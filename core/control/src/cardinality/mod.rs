@@ -42,7 +42,7 @@ const PAUSE_FACTOR: u32 = 100;
 /// many in a row were inexact.
 const MAX_INEXACT: u32 = 3;
 /// How many sampling probabilities of a tenant the edges have to ignore before its queries warn. One
-/// request of a stranger causes fewer.
+/// request of a stranger usually has fewer spans.
 const MANY_IGNORED_WEIGHTS: u64 = 100;
 /// The least interval at which all cores are asked for these numbers.
 const USAGE_INTERVAL: Duration = Duration::from_secs(30);

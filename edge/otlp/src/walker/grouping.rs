@@ -202,7 +202,8 @@ impl Grouping {
         w.into_bytes()
     }
 
-    /// The weight that the sampling rate of a resource states, without the tenant's limit. `None` if it has no rate.
+    /// The weight that the sampling rate of a resource states, without the tenant's limit. `None` if it
+    /// has no rate.
     pub(super) fn stated_weight(
         &self,
         resource: &Resource,

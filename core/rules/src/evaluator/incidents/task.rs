@@ -264,7 +264,8 @@ impl IncidentTask {
         let (origin, reads): (_, BoxFuture<'_, Result<(), SourceError>>) = match work {
             Work::Follow(present) => ("incidents", Box::pin(watcher.follow(&reader, present))),
             Work::CheckHistory(priority) => {
-                let (source, reader) = (&source, &reader);
+                let source = &source;
+                let reader = &reader;
                 let check = async move {
                     let revision = source.history_revision(reader.tenant).await;
                     watcher.check_history(reader, priority, revision, now).await
