@@ -18,6 +18,7 @@ pub mod export;
 mod family;
 mod group_selector;
 mod index;
+mod late_periods;
 mod log_position;
 mod metric_selector;
 mod metrics;
@@ -36,6 +37,7 @@ pub use expire_series::ExpireSeries;
 pub use family::blocks::WindowCounts;
 pub use family::{RetentionCutoffs, Tier, date};
 pub use group_selector::GroupSelector;
+pub use late_periods::{LATE_BATCH, LateKind, LatePeriod, MAX_LATE_PERIODS};
 pub use log_position::{EntryId, Leader, LogPosition};
 pub use metric_selector::MetricSelector;
 pub use metrics::StoreMetrics;
@@ -46,8 +48,8 @@ pub use shard::{
     ReplicaState, ShardFailure, View, WindowRequest, WindowVisitor,
 };
 pub use shard::{
-    DayBytes, DerivedLabels, LATE_BATCH, ListedData, ListingRequest, NameFilter, TenantContent,
-    TenantSize, TenantSizes, list,
+    DayBytes, DerivedLabels, ListedData, ListingRequest, NameFilter, TenantContent, TenantSize,
+    TenantSizes, list,
 };
 pub use store::{Options, Store};
 pub use store_handle::StoreHandle;

@@ -68,6 +68,11 @@ impl Levels {
     /// From this level on, the tenant registry says whose sampling weights are limited by default,
     /// and whose are being ignored (decision 0144).
     pub const LIMITED_WEIGHTS: u32 = 3;
+    /// From this level on, shards store the periods of late data, rules keep their earlier versions,
+    /// and all late data is healed (decision 0145).
+    pub const LATE_PERIODS: u32 = 3;
+    /// From this level on, the Kafka sources of an edge have a watermark of their own (decision 0146).
+    pub const SOURCE_WATERMARKS: u32 = 3;
 
     /// The level at which an edge with these levels and a cluster of `level` talk to each other.
     pub fn edge_level_in(self, level: u32) -> u32 {

@@ -10,6 +10,7 @@ use tributary_time::Timestamp;
 
 use super::tombstone::Tombstone;
 use super::{Damaged, RetentionCutoffs, read_time};
+use crate::late_periods::LatePeriods;
 use crate::log_position::{Leader, LogPosition};
 use crate::run::{Run, RunRows};
 
@@ -76,6 +77,8 @@ const EVALUATOR_EPOCH_KEY: &[u8] = b"evaluator";
 const EVALUATOR_EPOCH_V1: u8 = 1;
 const INGESTED_PREFIX: &[u8] = b"taken/";
 const INGESTED_V1: u8 = 1;
+const LATE_PERIODS_PREFIX: &[u8] = b"late/";
+const LATE_PERIODS_V1: u8 = 1;
 
 impl CheckpointRow {
     pub(crate) fn position(self) -> LogPosition {
@@ -147,6 +150,8 @@ pub(crate) enum StateRow {
     EvaluatorEpoch(u64),
     /// Number of samples ingested for a month, which is given by its start.
     IngestedSamples(Tenant, Timestamp, u64),
+    /// It needs format level 3.
+    LatePeriods(Tenant, LatePeriods),
 }
 
 impl StateRow {
@@ -177,6 +182,9 @@ impl StateRow {
             StateRow::IngestedSamples(tenant, month, _) => {
                 [INGESTED_PREFIX, &month.as_ms().to_be_bytes(), tenant.as_str().as_bytes()].concat()
             }
+            StateRow::LatePeriods(tenant, _) => {
+                [LATE_PERIODS_PREFIX, tenant.as_str().as_bytes()].concat()
+            }
         }
     }
 
@@ -206,6 +214,9 @@ impl StateRow {
             }
             StateRow::IngestedSamples(_, _, samples) => {
                 super::seal(INGESTED_V1, |w| w.varint(*samples))
+            }
+            StateRow::LatePeriods(_, periods) => {
+                super::seal(LATE_PERIODS_V1, |w| periods.encode(w))
             }
         }
     }
@@ -253,6 +264,9 @@ impl StateRow {
             let samples = super::open(INGESTED_V1, value, Reader::varint)?;
             let month = Timestamp::from_ms(i64::from_be_bytes(*month));
             Ok(StateRow::IngestedSamples(tenant(name)?, month, samples))
+        } else if let Some(name) = key.strip_prefix(LATE_PERIODS_PREFIX) {
+            let periods = super::open(LATE_PERIODS_V1, value, LatePeriods::decode)?;
+            Ok(StateRow::LatePeriods(tenant(name)?, periods))
         } else {
             Err(bad_key.into())
         }
@@ -302,7 +316,15 @@ mod tests {
             let delete = Arc::new(delete);
             let cutoffs = RetentionCutoffs::default();
             let commit = Some(4);
-            StateRow::Tombstone(Tombstone { delete, is_expired_series, cutoffs, at, commit })
+            let applied_at = None;
+            StateRow::Tombstone(Tombstone {
+                delete,
+                is_expired_series,
+                cutoffs,
+                at,
+                commit,
+                applied_at,
+            })
         };
         let state_rows = [
             StateRow::Checkpoint(CheckpointRow {

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use tributary_model::codec::DecodeError;
+use tributary_time::Timestamp;
 
-use super::{Damaged, RetentionCutoffs};
+use super::{Damaged, RetentionCutoffs, read_time};
 use crate::delete::DeleteCommand;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +22,9 @@ pub(crate) struct Tombstone {
     /// The first checkpoint that contains the delete. Rows of earlier checkpoints still contain the
     /// deleted data.
     pub(crate) commit: Option<u64>,
+    /// About when a client's delete was applied: the highest watermark of a live producer at that
+    /// time. It is stored from format level 3 on.
+    pub(crate) applied_at: Option<Timestamp>,
 }
 
 const TOMBSTONE_V1: u8 = 5;
@@ -34,6 +38,9 @@ impl Tombstone {
             w.varint(self.commit.unwrap_or_default());
             self.cutoffs.write(w);
             self.delete.encode(w);
+            if let Some(time) = self.applied_at {
+                w.signed(time.as_ms());
+            }
         })
     }
 
@@ -47,7 +54,9 @@ impl Tombstone {
             if !delete.groups.is_sorted() || !delete.series.is_sorted() {
                 return Err(DecodeError::Bad("delete: order"));
             }
-            Ok(Tombstone { delete: Arc::new(delete), is_expired_series, cutoffs, at, commit })
+            let applied_at = (!r.is_empty()).then(|| read_time(r)).transpose()?;
+            let delete = Arc::new(delete);
+            Ok(Tombstone { delete, is_expired_series, cutoffs, at, commit, applied_at })
         })
     }
 }

@@ -47,7 +47,7 @@ mod task;
 mod writer;
 
 pub use apply::log_entry::{CommandResponse, EntryContent, LogEntry};
-pub use model::contents::{LATE_BATCH, NameFilter, TenantContent};
+pub use model::contents::{NameFilter, TenantContent};
 pub(crate) use model::options::ShardOptions;
 pub use model::producers::Completeness;
 pub(crate) use model::scrub_page::{ScrubCursor, ScrubPage};

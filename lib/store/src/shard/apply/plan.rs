@@ -18,8 +18,10 @@ use crate::expire_series::ExpireSeries;
 use crate::family::commit::{ExpiredProducers, ProducerState};
 use crate::family::tombstone::Tombstone;
 use crate::family::{CutoffsByTenant, RetentionCutoffs, TimePartition};
+use crate::late_periods::LatePeriod;
 use crate::shard::model::active_series::ActiveSeriesCache;
 use crate::shard::model::head::HeadBatch;
+use crate::shard::model::lateness::Lateness;
 use crate::shard::model::producers::{Decision, Producers, decide};
 use crate::shard::model::tombstones::TombstoneSet;
 
@@ -46,6 +48,7 @@ pub(crate) struct StateChange {
     pub(crate) responses: Vec<Result<Ack, ProposeError>>,
     /// The applied batches that are not empty.
     pub(crate) batches: Vec<HeadBatch>,
+    pub(crate) late_periods: Vec<(Tenant, LatePeriod)>,
     /// The new state of each producer whose state changed.
     pub(crate) producers: BTreeMap<ProducerId, ProducerState>,
     /// Expired producers, whose state is removed. One that has sent a message since is also in
@@ -120,6 +123,7 @@ impl StateChange {
         if state.is_none() && self.is_expired(context, message) {
             return Ok(Ack::ProducerClosed);
         }
+        let last_watermark = state.map_or(Timestamp::MIN, |state| state.watermark);
         let mut next = match decide(state, message) {
             Decision::Ack(ack) => return Ok(ack),
             Decision::Apply(next) => next,
@@ -137,7 +141,10 @@ impl StateChange {
         let dropped_before = self.dropped_samples();
         let read = match message {
             _ if context.is_skipped => Ok(HeadBatch::default()),
-            ProducerMessage::Batch(batch) => self.read_batch(context, batch, received),
+            ProducerMessage::Batch(batch) => {
+                let lateness = Lateness::of_edge(producer.edge, last_watermark, received);
+                self.read_batch(context, batch, received, lateness)
+            }
             ProducerMessage::Exemplars { payload, .. } => read_exemplars(context, payload),
             ProducerMessage::Watermark { .. }
             | ProducerMessage::Gap { .. }
@@ -180,10 +187,14 @@ impl StateChange {
         match write {
             RuleWrite::Delete(delete) => self.delete(context, delete),
             RuleWrite::Samples(payload) | RuleWrite::Corrections(payload) => {
-                let read = self.read_payload(context, payload, received);
+                let is_correction = matches!(write, RuleWrite::Corrections(_));
+                // A correction is the consequence of late data, and none itself.
+                let lateness =
+                    Lateness::of_evaluator(if is_correction { Timestamp::MAX } else { received });
+                let read = self.read_payload(context, payload, received, lateness);
                 let shard = context.shard;
                 let mut batch = read.map_err(|reason| ProposeError::Malformed { shard, reason })?;
-                if matches!(write, RuleWrite::Corrections(_)) {
+                if is_correction {
                     batch = batch.into_corrections();
                 }
                 batch.set_until(context.applied);
@@ -230,12 +241,15 @@ impl StateChange {
         delete.series.sort_unstable();
         let delete = Arc::new(delete);
         let at = context.applied;
+        let live = context.producers.iter().take_while(|(_, state)| !state.closed);
+        let watermark = live.map(|(_, state)| state.watermark).max();
         self.tombstones.push(Tombstone {
             delete,
             is_expired_series: false,
             cutoffs,
             at,
             commit: None,
+            applied_at: watermark.filter(|time| *time > Timestamp::MIN),
         });
         Ok(Ack::Applied)
     }
@@ -275,6 +289,7 @@ impl StateChange {
             cutoffs,
             at,
             commit: None,
+            applied_at: None,
         });
         Ok(Ack::Applied)
     }
@@ -381,6 +396,7 @@ impl StateChange {
         context: ApplyContext<'_>,
         batch: &DeltaBatch,
         received: Timestamp,
+        lateness: Lateness,
     ) -> Result<HeadBatch, String> {
         if batch.shard != context.shard {
             return Err(format!("the batch is for shard {}", batch.shard));
@@ -393,7 +409,7 @@ impl StateChange {
                 batch.digest
             ));
         }
-        self.read_payload(context, &batch.payload, received)
+        self.read_payload(context, &batch.payload, received, lateness)
     }
 
     fn read_payload(
@@ -401,6 +417,7 @@ impl StateChange {
         context: ApplyContext<'_>,
         payload: &[u8],
         received: Timestamp,
+        mut lateness: Lateness,
     ) -> Result<HeadBatch, String> {
         let is_home = |series_ref: SeriesRef| series_ref.shard(context.shards) == context.shard.0;
         let mut expired = 0;
@@ -412,6 +429,7 @@ impl StateChange {
             received,
             is_home,
             context.active_series,
+            &mut lateness,
             |tenant, labels, points| {
                 // Only this series is dropped: a rejected batch would hold up the data of other
                 // tenants.
@@ -429,6 +447,7 @@ impl StateChange {
         );
         let (head_batch, indexed_bytes) = head_batch.map_err(|error| error.to_string())?;
         self.received = Some(received);
+        self.late_periods.extend(lateness.into_periods());
         self.indexed_bytes += indexed_bytes;
         self.samples_too_large += too_large;
         self.samples_expired += expired;

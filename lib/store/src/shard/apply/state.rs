@@ -13,6 +13,7 @@ use tributary_time::Millis;
 
 use crate::delete::DeleteCommand;
 use crate::family::commit::CheckpointRow;
+use crate::late_periods::LatePeriods;
 use crate::log_position::Leader;
 use crate::run::RunList;
 use crate::shard::apply::log_entry::{CommandResponse, EntryContent, LogEntry, decode_commands};
@@ -20,7 +21,6 @@ use crate::shard::apply::plan::{ApplyContext, StateChange, plan_apply};
 use crate::shard::model::active_series::ActiveSeriesCache;
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
-use crate::shard::model::contents::LATE_BATCH;
 use crate::shard::model::head::{IndexEntry, TenantBatch};
 use crate::shard::model::ingested_samples::remove_counts_until;
 use crate::shard::model::options::ShardOptions;
@@ -163,9 +163,9 @@ impl ShardState {
                 let ids = groups.iter().map(|id| id.0).chain(series.iter().map(|id| id.0));
                 self.active_series.remove(tenant, ids);
             }
-            self.view
-                .contents
-                .note_changed_history(&tombstone.delete.tenant, self.view.applied + 1);
+            if tombstone.delete.id.erases() {
+                self.view.data_mut().late_periods.remove_mut(&tombstone.delete.tenant);
+            }
             affected_tenants.insert(tombstone.delete.tenant.clone());
             Arc::make_mut(&mut self.view.data_mut().deletes).push(tombstone);
         }
@@ -180,6 +180,11 @@ impl ShardState {
         }
         if let Some(received) = change.received {
             self.active_series.advance_to(received);
+        }
+        for (tenant, period) in change.late_periods {
+            let by_tenant = &mut self.view.data_mut().late_periods;
+            let periods = by_tenant.get(&tenant).unwrap_or(&LatePeriods::default()).with(period);
+            by_tenant.insert_mut(tenant, periods);
         }
         for batch in change.batches {
             for (tenant, tenant_batch) in batch.tenants() {
@@ -203,10 +208,6 @@ impl ShardState {
             self.active_series.insert(tenant, day, series_ref.id(), options.active_series_bytes);
         }
         for layout_batch in &tenant_batch.layouts {
-            if layout_batch.first_end.timestamp() < layout_batch.received.saturating_sub(LATE_BATCH)
-            {
-                self.view.contents.note_changed_history(tenant, self.view.applied + 1);
-            }
             let key = (tenant.clone(), layout_batch.id);
             if !self.view.layouts.contains_key(&key) {
                 Arc::make_mut(&mut self.view.data_mut().layouts)
@@ -267,6 +268,7 @@ impl ShardState {
             all_cutoffs: self.view.cutoffs.clone(),
             deletes: self.view.deletes.clone(),
             ingested: self.view.ingested.clone(),
+            late_periods: self.view.late_periods.clone(),
             evaluator_epoch: known.evaluator_epoch,
             expired_producers: self
                 .frozen

@@ -7,6 +7,7 @@ use tributary_proto::ProducerId;
 
 use crate::family::commit::{CheckpointRow, ExpiredProducers, ProducerState};
 use crate::family::{CutoffsByTenant, RetentionCutoffs};
+use crate::late_periods::LatePeriodsByTenant;
 use crate::log_position::Leader;
 use crate::shard::model::head::Head;
 use crate::shard::model::ingested_samples::IngestedSamples;
@@ -26,6 +27,7 @@ pub(crate) struct CheckpointInput {
     pub(crate) all_cutoffs: Arc<CutoffsByTenant>,
     pub(crate) deletes: Arc<TombstoneSet>,
     pub(crate) ingested: IngestedSamples,
+    pub(crate) late_periods: LatePeriodsByTenant,
     /// The number of log entries that the checkpoint contains.
     pub(crate) applied: u64,
     /// The leader that proposed the last log entry that the checkpoint contains.

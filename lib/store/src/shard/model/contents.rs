@@ -17,10 +17,6 @@ use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::head::TenantBatch;
 use crate::shard::model::layouts::Layouts;
 
-/// The delay from which a batch counts as late: one of its windows ended more than this long before
-/// the shard received it.
-pub const LATE_BATCH: Millis = Millis::from_mins(2);
-
 /// The summaries of all tenants of a shard, which its views share.
 #[derive(Default)]
 pub(crate) struct Contents(Mutex<HashMap<Tenant, TenantSummary>>);
@@ -34,9 +30,6 @@ pub(crate) struct TenantSummary {
     pub(crate) has_aggregates: bool,
     /// True while the content still lacks the metrics that were on disk when the shard was opened.
     pub(crate) lacks_old_metrics: bool,
-    /// The last log entry with a late batch or a delete. It is 0 if there was none since the shard
-    /// was opened.
-    pub(crate) history_changed_by: u64,
 }
 
 /// The kinds of data that one tenant has in a shard.
@@ -100,10 +93,6 @@ impl Contents {
         summary.content.has_groups |= !batch.layouts.is_empty();
         summary.content.has_otlp_counters |= has_otlp_counters;
         summary.content.metrics.add(batch.pending_index.metrics());
-    }
-
-    pub(crate) fn note_changed_history(&self, tenant: &Tenant, entry: u64) {
-        self.0.lock().entry(tenant.clone()).or_default().history_changed_by = entry;
     }
 
     pub(crate) fn add_old_metrics(&self, tenant: &Tenant, metrics: NameFilter) -> TenantContent {

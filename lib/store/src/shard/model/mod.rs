@@ -13,6 +13,7 @@ pub(crate) mod index_cache;
 pub(crate) mod index_part;
 pub(crate) mod ingested_samples;
 pub(crate) mod kept_listing;
+pub(crate) mod lateness;
 pub(crate) mod layouts;
 pub(crate) mod options;
 pub(crate) mod producers;

@@ -22,7 +22,7 @@
 use std::collections::BTreeMap;
 
 use tributary_model::{Exemplars, Point, Tenant, WindowEnd};
-use tributary_time::Millis;
+use tributary_time::{Millis, Timestamp};
 
 use crate::definition::SeriesRef;
 use crate::delete::{DeleteCommand, DeleteId, TimeRange};
@@ -31,6 +31,9 @@ use crate::family::commit::CheckpointRow;
 use crate::family::tombstone::Tombstone;
 use crate::family::{HOUR, RetentionCutoffs, Tier};
 use crate::run::{Content, Run};
+
+/// How far the highest watermark of a shard is behind the present at most.
+const WATERMARK_LAG: Millis = Millis::from_secs(30);
 
 /// All deletes of a shard, in the order in which they were applied.
 #[derive(Clone, Debug, Default)]
@@ -116,6 +119,12 @@ impl TombstoneSet {
         self.all.iter().rev().any(|tombstone| first < tombstone.at && tombstone.at <= second)
     }
 
+    /// The log entry of the last delete that matches a group or series of a tenant, or else 0.
+    pub(crate) fn last_entry(&self, tenant: &Tenant) -> u64 {
+        let last = self.matching.get(tenant).and_then(|indexes| indexes.last());
+        last.map_or(0, |index| self.all[*index].at)
+    }
+
     /// The deletes that clients have requested, and that match a group of a tenant.
     pub(crate) fn for_groups(&self, tenant: &Tenant) -> impl Iterator<Item = &Tombstone> {
         let requested = self.for_tenant(tenant).filter(|tombstone| !tombstone.is_expired_series);
@@ -157,6 +166,16 @@ impl SeriesTombstones<'_> {
     pub(crate) fn ranges(&self) -> impl Iterator<Item = TimeRange> {
         let deletes = self.tombstones.iter().filter(|tombstone| !tombstone.is_expired_series);
         deletes.map(|tombstone| tombstone.delete.range)
+    }
+
+    /// The ranges in which these deletes can have removed results of rules. A delete without an end
+    /// reaches into the future, where there were none yet.
+    pub(crate) fn ranges_of_results(&self) -> impl Iterator<Item = TimeRange> {
+        let deletes = self.tombstones.iter().filter(|tombstone| !tombstone.is_expired_series);
+        deletes.map(|Tombstone { delete, applied_at, .. }| {
+            let last = applied_at.map_or(Timestamp::MAX, |time| time.saturating_add(WATERMARK_LAG));
+            TimeRange { to: delete.range.to.min(last), ..delete.range }
+        })
     }
 
     /// Whether any of these deletes may hide data of this version in this range.

@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
 use crate::family::{CutoffsByTenant, Damaged, Day, RetentionCutoffs, TimePartition};
+use crate::late_periods::LatePeriodsByTenant;
 use crate::run::Slice;
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::contents::Contents;
@@ -55,6 +56,7 @@ pub struct ViewData {
     pub(crate) deletes: Arc<TombstoneSet>,
     pub(crate) producers: Arc<Producers>,
     pub(crate) ingested: IngestedSamples,
+    pub(crate) late_periods: LatePeriodsByTenant,
     /// Number of log entries applied so far.
     pub(crate) applied: u64,
     pub(crate) shard: ShardId,

@@ -1,10 +1,12 @@
-//! Tells a query what a tenant has in a shard, before it searches there.
+//! Tells a reader what a tenant has in a shard, and what has changed in its past, without a search.
 
-use tributary_model::{METRIC_NAME, Tenant};
+use tributary_model::{METRIC_NAME, SeriesId, Tenant};
 use tributary_selection::{MatchOp, Matcher};
 use tributary_time::Timestamp;
 
+use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
+use crate::late_periods::{LATE_BATCH, LateKind, LatePeriod, LatePeriods};
 use crate::run::SeriesKind;
 use crate::shard::model::contents::{NameFilter, TenantContent, TenantSummary};
 use crate::shard::model::view::View;
@@ -28,11 +30,23 @@ impl View {
         }
     }
 
-    /// A number that grows when a late batch or a delete changes the tenant's past. It begins at 0
-    /// when the shard is opened.
+    /// The periods for which the tenant's data has arrived late, in the order of their revisions.
+    pub fn late_periods(&self, tenant: &Tenant) -> &[LatePeriod] {
+        self.late_periods.get(tenant).map_or(&[], LatePeriods::as_slice)
+    }
+
+    /// A number that changes when a delete changes the tenant's past, or spans that are more than
+    /// [`LATE_BATCH`] late.
     pub fn history_revision(&self, tenant: &Tenant) -> u64 {
-        // All views share the summary, so it may know of an entry that this view lacks.
-        self.contents.get(tenant).map_or(0, |summary| summary.history_changed_by.min(self.applied))
+        let mut periods = self.late_periods(tenant).iter();
+        let late = periods.rfind(|late| late.kind == LateKind::Spans && late.delay > LATE_BATCH);
+        let revision = late.map_or(0, |late| late.revision.as_ms() as u64);
+        revision.wrapping_add(self.deletes.last_entry(tenant))
+    }
+
+    /// The ranges in which clients have deleted a recorded series.
+    pub fn deleted_ranges(&self, tenant: &Tenant, series: SeriesId) -> Vec<TimeRange> {
+        self.deletes.for_series(tenant, SeriesRef::Series(series)).ranges_of_results().collect()
     }
 
     async fn metrics_after(

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use crate::family;
 use crate::family::CutoffsByTenant;
 use crate::family::commit::{CheckpointRow, StateRow};
+use crate::late_periods::LatePeriodsByTenant;
 use crate::metrics::StoreMetrics;
 use crate::run::RunRows;
 use crate::shard::model::catalogue::Catalogue;
@@ -52,6 +53,7 @@ pub(crate) async fn load(
     let mut layouts = Layouts::new();
     let mut layouts_last_used = std::collections::BTreeMap::new();
     let mut ingested = IngestedSamples::default();
+    let mut late_periods = LatePeriodsByTenant::default();
     let rows = snapshot.scan(family::COMMIT, vec![(Vec::new(), vec![0xff])]).await?;
     let reader = EntryReader { snapshot: &*snapshot, dir: &dir };
     for (key, value) in rows.concat() {
@@ -72,6 +74,7 @@ pub(crate) async fn load(
             StateRow::Garbage(rows) => garbage.push(rows),
             StateRow::EvaluatorEpoch(epoch) => producers.evaluator_epoch = Some(epoch),
             StateRow::ExpiredProducers(expired) => producers.expired = expired,
+            StateRow::LatePeriods(tenant, periods) => late_periods.insert_mut(tenant, periods),
             StateRow::IngestedSamples(tenant, month, samples) => {
                 ingested.insert_mut((tenant, month), samples);
             }
@@ -100,6 +103,7 @@ pub(crate) async fn load(
         deletes: Arc::new(deletes),
         producers: Arc::new(producers),
         ingested,
+        late_periods,
         applied: written.applied,
         shard: options.shard,
         shards: options.shards,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use tributary_disk::Batch;
 use tributary_model::Tenant;
+use tributary_proto::link::Levels;
 use tributary_time::Timestamp;
 
 use super::garbage::Garbage;
@@ -43,6 +44,9 @@ impl Writer {
     ) -> Result<WrittenCheckpoint, ShardError> {
         let row =
             CheckpointRow { id: self.written.id + 1, applied: input.applied, leader: input.leader };
+        if !self.has_level_of_late_periods() {
+            input.late_periods = Default::default();
+        }
         let mut output = CheckpointBatch::default();
         for &number in &self.unconfirmed {
             Garbage::delete(RunRows { number, is_archived: false }, &mut output.batch);
@@ -60,6 +64,7 @@ impl Writer {
         self.done.conflicts += output.conflicts;
         self.cutoffs = input.all_cutoffs;
         self.ingested = input.ingested;
+        self.late_periods = input.late_periods;
         self.received = output.received.unwrap_or(self.received);
         let deletes = Arc::make_mut(&mut input.deletes);
         deletes.written(row);
@@ -120,6 +125,11 @@ impl Writer {
         Ok(())
     }
 
+    /// Just after a start the format level is not known yet, but rows that exist show it.
+    fn has_level_of_late_periods(&self) -> bool {
+        self.format_level >= Levels::LATE_PERIODS || !self.late_periods.is_empty()
+    }
+
     /// Adds the metadata that has changed, and the row of the checkpoint itself.
     fn add_state(&self, input: &CheckpointInput, row: CheckpointRow, batch: &mut Batch) {
         for (producer, state) in &input.producers {
@@ -138,7 +148,8 @@ impl Writer {
             put_state(batch, &StateRow::RetentionCutoffs(tenant.clone(), *cutoffs));
         }
         for tombstone in input.deletes.fresh() {
-            let tombstone = Tombstone { commit: Some(row.id), ..tombstone.clone() };
+            let applied_at = tombstone.applied_at.filter(|_| self.has_level_of_late_periods());
+            let tombstone = Tombstone { commit: Some(row.id), applied_at, ..tombstone.clone() };
             put_state(batch, &StateRow::Tombstone(tombstone));
         }
         for tombstone in self.deletes.iter() {
@@ -156,6 +167,17 @@ impl Writer {
             if !input.ingested.contains_key(&(tenant.clone(), *month)) {
                 let expired = StateRow::IngestedSamples(tenant.clone(), *month, 0);
                 batch.delete(family::COMMIT, expired.key());
+            }
+        }
+        for (tenant, periods) in &input.late_periods {
+            if self.late_periods.get(tenant) != Some(periods) {
+                put_state(batch, &StateRow::LatePeriods(tenant.clone(), periods.clone()));
+            }
+        }
+        for tenant in self.late_periods.keys() {
+            if !input.late_periods.contains_key(tenant) {
+                let erased = StateRow::LatePeriods(tenant.clone(), Default::default());
+                batch.delete(family::COMMIT, erased.key());
             }
         }
         put_state(batch, &StateRow::Checkpoint(row));

@@ -40,6 +40,7 @@ use self::merge::Merge;
 use self::schedule::Schedule;
 use crate::family::commit::{CheckpointRow, StateRow};
 use crate::family::{self, CutoffsByTenant};
+use crate::late_periods::LatePeriodsByTenant;
 use crate::run::Run;
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::error::ShardError;
@@ -61,6 +62,8 @@ pub(crate) struct Writer {
     layouts: Arc<Layouts>,
     deletes: Arc<TombstoneSet>,
     ingested: IngestedSamples,
+    /// The late periods that the database has. Below format level 3 they are only in memory.
+    late_periods: LatePeriodsByTenant,
     /// When the last windows that a checkpoint has written were received.
     received: Timestamp,
     /// The fraction that spreads the compaction of shards over time. See
@@ -116,7 +119,8 @@ const OWN_FILES_BYTES: u64 = 1 << 20;
 
 impl Writer {
     pub(crate) fn new(database: Database, loaded: &LoadedShard, phase: f64) -> Self {
-        let ViewData { catalogue, cutoffs, layouts, ingested, .. } = (*loaded.view).clone();
+        let ViewData { catalogue, cutoffs, layouts, ingested, late_periods, .. } =
+            (*loaded.view).clone();
         let runs = catalogue.all().flat_map(|(_, list)| list.iter()).map(|run| run.number);
         let numbers = runs.chain(loaded.garbage.iter().map(|rows| rows.number));
         let last_used = loaded.view.layouts_last_used.values().copied().max();
@@ -129,6 +133,7 @@ impl Writer {
             layouts,
             deletes: loaded.deletes.clone(),
             ingested,
+            late_periods,
             received: last_used.unwrap_or(Timestamp::MIN),
             phase,
             unconfirmed: Vec::new(),

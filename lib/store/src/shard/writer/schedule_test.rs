@@ -163,6 +163,7 @@ fn a_purge_that_is_postponed_holds_up_no_later_delete_and_does_not_count_as_done
             cutoffs: RetentionCutoffs::default(),
             at,
             commit: Some(2),
+            applied_at: None,
         });
     }
     let schedule = Schedule::new(&model.catalogue, &model.cutoffs, 2, Timestamp::MAX, 0.0);

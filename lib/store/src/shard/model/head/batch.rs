@@ -22,6 +22,7 @@ use crate::family::Day;
 use crate::family::samples::SampleKind;
 use crate::shard::model::active_series::ActiveSeriesCache;
 use crate::shard::model::ingested_samples::{SamplesByDay, samples_per_window};
+use crate::shard::model::lateness::Lateness;
 
 /// The data of one applied batch in the head, or of several that have been merged.
 #[derive(Clone, Debug, Default)]
@@ -92,12 +93,13 @@ impl HeadBatch {
     /// `is_home` says whether an id belongs to this shard. `active_series` has the series whose
     /// definitions and days need not be stored again. `wanted` gets the encoded labels and the
     /// samples of each series, and returns the samples that are to be stored. The labels of a
-    /// reference are empty.
+    /// reference are empty. `lateness` gets the times of all data.
     pub(crate) fn read(
         payload: &[u8],
         received: Timestamp,
         is_home: impl Fn(SeriesRef) -> bool,
         active_series: &ActiveSeriesCache,
+        lateness: &mut Lateness,
         mut wanted: impl for<'p> FnMut(&Tenant, &[u8], &'p [Point]) -> &'p [Point],
     ) -> Result<(Self, usize), InvalidBatch> {
         Limit::BATCH_BYTES.check(payload.len())?;
@@ -108,6 +110,7 @@ impl HeadBatch {
         let mut indexed_bytes = payload.len();
         sections(payload, |section| {
             if let Section::Tenant(tenant) = section {
+                lateness.begin_tenant(&tenant);
                 tenants.push((tenant, TenantBatch::default()));
                 return Ok(());
             }
@@ -129,8 +132,14 @@ impl HeadBatch {
                         .expect("a layout section precedes its groups");
                     let family = Family::from_encoded(definition).unwrap_or_default();
                     let samples = samples_per_window(&family, &layout_batch.layout);
-                    let (days, windows) =
-                        count_windows(deltas, samples, &mut tenant_batch.ingested, layout_batch)?;
+                    let (days, windows) = count_windows(deltas, layout_batch, |end, day| {
+                        tenant_batch.ingested.add(day, samples);
+                        if family == Family::Otlp {
+                            lateness.add_sample(end);
+                        } else {
+                            lateness.add_spans(end);
+                        }
+                    })?;
                     let decoded_bytes = windows * 2 * size_of::<Delta>()
                         + deltas.bytes().len() * size_of::<(u16, u64)>();
                     tenant_batch.decoded_bytes = tenant_batch.decoded_bytes.max(decoded_bytes);
@@ -148,6 +157,9 @@ impl HeadBatch {
                         return Ok(());
                     }
                     tenant_batch.originals.push(id, points);
+                    for (time, _) in points {
+                        lateness.add_sample(*time);
+                    }
                     let by_day =
                         || points.chunk_by(|a, b| Day::containing(a.0) == Day::containing(b.0));
                     for day_points in by_day() {
@@ -270,19 +282,17 @@ impl HeadBatch {
 }
 
 /// Returns the days of a group's deltas (usually one), and the number of its windows. For each
-/// window, it adds `samples` to `ingested`, and widens the time bounds of `layout_batch` to include
-/// the window.
+/// window, it calls `visit` with its end and its day, and widens the time bounds of `layout_batch`.
 fn count_windows(
     deltas: Deltas<'_>,
-    samples: u64,
-    ingested: &mut SamplesByDay,
     layout_batch: &mut LayoutBatch,
+    mut visit: impl FnMut(Timestamp, Day),
 ) -> Result<(Vec<Day>, usize), DecodeError> {
     let mut days = Vec::with_capacity(1);
     let mut windows = 0;
     deltas.each(None, &mut Delta::default(), |end, _| {
         let day = Day::containing(end.timestamp());
-        ingested.add(day, samples);
+        visit(end.timestamp(), day);
         windows += 1;
         layout_batch.first_end = end.min(layout_batch.first_end);
         layout_batch.last_end = end.max(layout_batch.last_end);
