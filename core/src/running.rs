@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, select_all};
+use tokio::time::timeout;
 use tracing::{error, info};
 use tributary_access::{Fingerprint, new_key};
 use tributary_backup::{Backups, Bucket, finish_restore};
-use tributary_control::{Control, ControlError, CoreService, RetentionTask};
+use tributary_control::{Control, ControlError, CoreService, RetentionTask, source_changes};
 use tributary_disk::{Disk, Files};
 use tributary_edge::{BootIdentity, Edge, EdgeHandle};
 use tributary_identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
 use tributary_link::quinn::Endpoint;
 use tributary_metadata::{EdgeMember, MetadataCommand};
 use tributary_parquet::{ParquetMetrics, ParquetService};
+use tributary_proto::link::Levels;
 use tributary_raft::{
     Cluster, LinkedCore, MembershipError, RaftNode, ReplicatedStore, ShardReads,
     maintain_membership,
@@ -155,6 +157,8 @@ impl Core {
                 let registration = register_edge(cluster.clone(), edge.id().to_string(), member);
                 stages.services.spawn_finite("the registration of the built-in edge", registration);
             }
+            let sources = report_sources(cluster.clone(), edge.clone(), clock.clone());
+            stages.services.spawn_endless("the report of Kafka sources", sources);
             let handle = CoreHandle {
                 cluster,
                 control,
@@ -383,6 +387,25 @@ async fn report_requests(control: Arc<Control>, edge: EdgeHandle, name: String) 
     loop {
         tokio::time::sleep(Duration::from_secs(10)).await;
         control.duplicates.add(name.clone(), edge.metrics().sampled_requests.take());
+    }
+}
+
+/// Stores the feeds and watermarks of the built-in edge's Kafka sources in the cluster metadata. Other
+/// edges send theirs with their reports.
+async fn report_sources(cluster: Cluster, edge: EdgeHandle, clock: Arc<dyn Clock>) {
+    let sources = edge.sources();
+    loop {
+        let _ = timeout(Duration::from_secs(10), sources.await_report(&*clock)).await;
+        if cluster.membership().level < Levels::SOURCE_WATERMARKS {
+            continue;
+        }
+        let Some(pending) = sources.report(clock.now()) else { continue };
+        let changes = source_changes(&cluster.metadata(), edge.id(), &pending.reports);
+        for change in changes.expect("the edge's own report is valid") {
+            // Such a command is never refused.
+            let _ = cluster.change_eventually(change).await;
+        }
+        sources.confirm(pending);
     }
 }
 

@@ -48,6 +48,10 @@ impl ClusterFacts for Facts {
         outside.filter_map(|(id, _)| id.parse().ok()).collect()
     }
 
+    fn held_sources(&self) -> BTreeMap<EdgeId, Timestamp> {
+        self.cluster.metadata().held_sources()
+    }
+
     fn edge_name(&self, edge: EdgeId) -> String {
         self.cluster.metadata().edge_name(edge)
     }
@@ -57,7 +61,7 @@ impl ClusterFacts for Facts {
     fn feed(&self, edge: EdgeId) -> Arc<Feed> {
         let metadata = self.cluster.metadata();
         let is_current = self.cluster.is_current(RaftGroupId::METADATA);
-        if !is_current && !metadata.edges.contains_key(&edge.to_string()) {
+        if !is_current && !metadata.has_edge_or_source(edge) {
             return Feed::unreported("").into();
         }
         metadata.feed(edge)

@@ -1,5 +1,6 @@
 //! Keeps the [`Feed`] of an edge, and decides when the cores have to hear of it (decision 0109).
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -10,7 +11,7 @@ use tributary_model::{
     Family, Feed, FeedKind, Field, Group, JOB, Labels, METRIC_NAME, MetricNames, Naming, SampleRow,
     Tenant,
 };
-use tributary_otlp::{GroupIndex, GroupNumber, GroupTable};
+use tributary_otlp::{Definition, GroupIndex, GroupNumber, GroupTable, RequestDeltas};
 use tributary_time::Millis;
 
 /// The period after which the feed replaces the one that the cores have, and starts empty again. So
@@ -18,6 +19,8 @@ use tributary_time::Millis;
 const PERIOD: Duration = Duration::from_secs(24 * 3600);
 /// An unchanged feed is repeated after this time, in case the cluster was restored from a backup.
 const REPEAT_EVERY: Duration = Duration::from_secs(3600);
+/// The number of groups above which a feed forgets which ones it has, and compares their labels again.
+const MAX_SEEN: usize = 1 << 19;
 
 #[derive(Debug, Default)]
 pub(crate) struct FeedTracker {
@@ -33,6 +36,8 @@ struct State {
     began: Instant,
     /// The groups from this number on are not in the feed yet.
     next_group: GroupNumber,
+    /// The numbers of the groups that single requests have added.
+    seen: HashSet<u32>,
     /// Counts the changes of the feed.
     version: u64,
     /// The version that the cores have confirmed, and when they did.
@@ -61,25 +66,25 @@ impl FeedTracker {
             return;
         }
         let first = std::mem::replace(&mut state.next_group, groups.next_number());
-        let naming = Naming::default();
         let slots = (0..groups.slots() as u32).map(GroupIndex);
         let active = slots.filter(|slot| groups.is_known(*slot)).map(|slot| groups.get(slot));
+        let naming = Naming::default();
         for group in active.filter(|group| group.number >= first && !group.tenant.is_system()) {
-            let mut labels = Vec::new();
-            let family = Group::read_fields(group.encoded, |field, value| match field {
-                Field::Service => labels.push((Feed::SERVICE.into(), value)),
-                Field::External(_) | Field::Label(_) => labels.push((naming.label(field), value)),
-                _ => {}
-            });
-            let labels: Vec<_> =
-                labels.iter().map(|(name, value)| (name.as_str(), *value)).collect();
-            let has_grown = match family {
-                Ok(Family::Otlp) => add_samples(&mut state.feed, group.tenant, labels),
-                _ => state.feed.add(group.tenant, FeedKind::Spans, &labels),
-            };
-            if has_grown {
-                self.note_change(state);
+            self.add_group(state, &group, &naming);
+        }
+    }
+
+    /// Adds the groups of one request, for a feed that has only some of the edge's groups.
+    pub(crate) fn add_request(&self, deltas: &RequestDeltas, groups: &GroupTable) {
+        let mut state = self.state.lock();
+        let Some(state) = state.as_mut() else { return };
+        for cell in &deltas.cells {
+            if state.seen.insert(cell.number.0) {
+                self.add_group(state, &groups.read().get(cell.slot), &Naming::default());
             }
+        }
+        if state.seen.len() > MAX_SEEN {
+            state.seen = HashSet::new();
         }
     }
 
@@ -126,10 +131,31 @@ impl FeedTracker {
 
     /// Waits until the feed has something that the cores lack.
     pub(crate) async fn await_report(&self) {
+        while !self.has_news() {
+            self.grown.notified().await;
+        }
+    }
+
+    pub(crate) fn has_news(&self) -> bool {
         let is_news =
             |state: &State| state.confirmed.map(|(known, _)| known) != Some(state.version);
-        while !self.state.lock().as_ref().is_some_and(is_news) {
-            self.grown.notified().await;
+        self.state.lock().as_ref().is_some_and(is_news)
+    }
+
+    fn add_group(&self, state: &mut State, group: &Definition<'_>, naming: &Naming) {
+        let mut labels = Vec::new();
+        let family = Group::read_fields(group.encoded, |field, value| match field {
+            Field::Service => labels.push((Feed::SERVICE.into(), value)),
+            Field::External(_) | Field::Label(_) => labels.push((naming.label(field), value)),
+            _ => {}
+        });
+        let labels: Vec<_> = labels.iter().map(|(name, value)| (name.as_str(), *value)).collect();
+        let has_grown = match family {
+            Ok(Family::Otlp) => add_samples(&mut state.feed, group.tenant, labels),
+            _ => state.feed.add(group.tenant, FeedKind::Spans, &labels),
+        };
+        if has_grown {
+            self.note_change(state);
         }
     }
 
@@ -157,7 +183,14 @@ impl State {
         let mut feed = Feed::default();
         feed.max_lag = max_lag;
         let began = Instant::now();
-        State { feed, began, next_group: GroupNumber(0), version: 0, confirmed: None }
+        State {
+            feed,
+            began,
+            next_group: GroupNumber(0),
+            seen: HashSet::new(),
+            version: 0,
+            confirmed: None,
+        }
     }
 }
 

@@ -44,6 +44,7 @@ mod options;
 mod otlp_metrics;
 pub mod remote_write;
 mod sequencer;
+mod source_feeds;
 mod totals;
 
 pub use dedup::FingerprintSample;
@@ -62,6 +63,7 @@ pub use input::pods::{PodTable, Pods};
 pub use input::traces::TraceRequest;
 pub use metrics::EdgeMetrics;
 pub use options::Options;
+pub use source_feeds::{CompleteAt, PendingSources, SourceFeeds};
 pub use totals::{GroupTotals, TotalsCursor, TotalsHandle, TotalsPage};
 
 /// The declarations of this crate's metrics.

@@ -14,6 +14,7 @@ use tributary_wal::Damage;
 use crate::dedup::FingerprintSample;
 use crate::feed_tracker::FeedTracker;
 use crate::input::answer::TraceResponse;
+use crate::source_feeds::SourceFeeds;
 
 metrics! {
     #[derive(Debug, Default)]
@@ -167,6 +168,7 @@ metrics! {
         pub journal_error: JournalError,
         pub sampled_requests: FingerprintSample,
         pub(crate) feed: FeedTracker,
+        pub(crate) sources: SourceFeeds,
         pub(crate) unacked_since: UnackedSince,
         pub(crate) ack_seconds: AckSeconds,
         pub(crate) queue: Arc<BudgetMetrics>,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use tributary_config::{Config, Destination, InitialOffset, Kafka, MessageEncoding, Source};
-use tributary_edge::EdgeHandle;
+use tributary_edge::{CompleteAt, EdgeHandle};
 use tributary_forward::{Exporter, ForwardingConsumer};
 use tributary_http_client::fill_in;
 use tributary_kafka::{
@@ -44,6 +44,8 @@ pub(crate) fn start_sources(
     edge: &EdgeHandle,
     forwarding: &ForwardingConsumer,
 ) -> Result<()> {
+    let mut readers = Vec::new();
+    let mut watermarks: Vec<(Tenant, CompleteAt)> = Vec::new();
     for (name, source) in process.config().sources.clone() {
         let sink = SourceSink {
             id: edge.id(),
@@ -55,11 +57,17 @@ pub(crate) fn start_sources(
         let reader = options.and_then(|options| Ok(SourceReader::open(options, sink)?));
         let reader = reader.with_context(|| format!("the source {name}"))?;
         let status = reader.status();
+        watermarks.push((Tenant::new(&source.tenant)?, Box::new(move || status.complete_at())));
+        let status = reader.status();
         process.health().watch(&format!("source:{name}"), move || {
             status.problem().map_or(ComponentHealth::Ok, ComponentHealth::degraded)
         });
         let status = reader.status();
         process.registry().add(&[("source", &name)], move || status.collect());
+        readers.push(reader);
+    }
+    edge.start_sources(watermarks);
+    for reader in readers {
         process.input_stage().spawn("a source", |shutdown| reader.run(shutdown));
     }
     Ok(())

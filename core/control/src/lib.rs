@@ -42,7 +42,7 @@ pub use control::Control;
 pub use core_registry::CoreRegistry;
 pub use core_service::CoreService;
 pub use disk::{DiskMonitor, DiskSpace};
-pub use edges::{DuplicateFinder, EdgeRegistry, RelayService};
+pub use edges::{DuplicateFinder, EdgeRegistry, RelayService, source_changes};
 pub use error::ControlError;
 pub use ha_pairs::HaPairs;
 pub use registrations::Registrations;

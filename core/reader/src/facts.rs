@@ -29,6 +29,10 @@ pub trait ClusterFacts: Send + Sync {
     /// The edges whose scope lacks a tenant. Its queries never wait for them.
     fn outside_scope(&self, tenant: &Tenant) -> BTreeSet<EdgeId>;
 
+    /// The Kafka sources that are behind or down, each with its watermark. They count as edges of their
+    /// own.
+    fn held_sources(&self) -> BTreeMap<EdgeId, Timestamp>;
+
     /// The name by which warnings call an edge.
     fn edge_name(&self, edge: EdgeId) -> String;
 

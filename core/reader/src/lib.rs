@@ -26,11 +26,13 @@ mod call_exemplars;
 mod callees;
 mod context;
 mod day_counts;
+mod deleted_ranges;
 mod deletion;
 mod environment;
 mod exemplars;
 mod facts;
 mod freshness;
+mod late_data;
 mod limits;
 mod listing;
 mod messages;
@@ -60,9 +62,11 @@ mod tests;
 
 pub use callees::{Callees, Node};
 pub use day_counts::count_limited;
+pub use deleted_ranges::DeletedRanges;
 pub use deletion::{Deletion, DeletionError};
 pub use facts::{ClusterFacts, Episode, EvaluatorMetric};
 pub use freshness::{EdgeWatermark, Freshness};
+pub use late_data::{LateCursor, LateData};
 pub use limits::Accounting;
 #[cfg(feature = "fuzzing")]
 pub use messages::fuzzing;

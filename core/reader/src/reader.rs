@@ -3,19 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tributary_model::{Naming, Tenant};
+use tributary_model::{Naming, SeriesId, Tenant};
 use tributary_proto::link::TenantCounts;
 use tributary_proto::query::ShardStatistics;
 use tributary_proto::{OtherNodes, ShardId};
 use tributary_query::source::SourceError;
 use tributary_query::{MemoryCheck, Warning};
 use tributary_runtime::Clock;
-use tributary_store::{StoreHandle, View};
+use tributary_store::{StoreHandle, TimeRange, View};
 use tributary_time::Timestamp;
 
+use crate::deleted_ranges::{self, DeletedRanges};
 use crate::environment::Environment;
 use crate::facts::ClusterFacts;
 use crate::freshness::Freshness;
+use crate::late_data::{LateCursor, LateData};
 use crate::migration::MigrationCaches;
 use crate::options::{Options, QueryOptions};
 use crate::query_reads::QueryReads;
@@ -82,6 +84,27 @@ impl Reader {
     /// Finds out up to when each edge has delivered its data.
     pub async fn freshness(&self) -> Result<Freshness, SourceError> {
         Freshness::read(&self.environment).await
+    }
+
+    /// Returns the periods for which a tenant's data has arrived late since a cursor. It needs format
+    /// level 3, and fails unless all shards can be read.
+    pub async fn late_data(
+        &self,
+        tenant: &Tenant,
+        after: &LateCursor,
+    ) -> Result<LateData, SourceError> {
+        LateData::read(&self.environment, tenant, after).await
+    }
+
+    /// Returns the ranges in which clients have deleted some stored series, if they overlap `within`.
+    /// It needs format level 3, and fails unless all shards can be read.
+    pub async fn deleted_ranges(
+        &self,
+        tenant: &Tenant,
+        series: &[SeriesId],
+        within: TimeRange,
+    ) -> Result<DeletedRanges, SourceError> {
+        deleted_ranges::read(&self.environment, tenant, series, within).await
     }
 
     /// Returns the statistics of all shards, and warnings about those that are missing. The groups

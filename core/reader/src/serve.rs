@@ -26,7 +26,7 @@ use crate::series::shard_reader::series_in;
 use crate::statistics::statistics_in;
 use crate::sums::deleted::DeletedServices;
 use crate::sums::reader::sums_for_other;
-use crate::task;
+use crate::{deleted_ranges, late_data, task};
 
 /// The number of bytes of the maximum response size that are reserved for the envelope.
 const ENVELOPE_BYTES: usize = 1024;
@@ -130,6 +130,14 @@ async fn read(
             let tenant = read_tenant(&request.tenant).map_err(invalid)?;
             let names = fields_in(&views, &tenant).await?.into_iter().collect();
             answer::Kind::Fields(proto::FieldsResponse { names })
+        }
+        request::Kind::LatePeriods(request) => {
+            let tenant = read_tenant(&request.tenant).map_err(invalid)?;
+            late_data::respond(&views, &tenant, &request)
+        }
+        request::Kind::DeletedRanges(request) => {
+            let tenant = read_tenant(&request.tenant).map_err(invalid)?;
+            deleted_ranges::respond(&views, shard_count, &tenant, &request)
         }
         request::Kind::Statistics(request) => {
             let tenant = read_tenant(&request.tenant).map_err(invalid)?;

@@ -60,6 +60,10 @@ impl ClusterFacts for FixedFacts {
         BTreeSet::new()
     }
 
+    fn held_sources(&self) -> BTreeMap<EdgeId, Timestamp> {
+        BTreeMap::new()
+    }
+
     fn edge_name(&self, edge: EdgeId) -> String {
         edge.to_string()
     }

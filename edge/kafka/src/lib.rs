@@ -21,6 +21,7 @@ mod last_error;
 #[cfg_attr(not(feature = "librdkafka"), path = "librdkafka/absent.rs")]
 pub mod librdkafka;
 mod options;
+mod progress;
 mod round;
 mod source;
 mod source_metrics;
@@ -31,6 +32,7 @@ pub use consumer::{KafkaConsumer, KafkaMessage, Received};
 pub use error::KafkaError;
 pub use last_error::{ClientError, LastError};
 pub use options::{Brokers, ExporterOptions, Properties, Sasl, SourceOptions};
+pub use progress::{Backlog, PartitionOffsets};
 pub use source::{SourceReader, SourceSink};
 pub use source_status::SourceStatus;
 

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::{Mutex, MutexGuard};
+use tokio::time::Instant;
 use tracing::warn;
 use tributary_runtime::{Counter, Metric};
 
 use crate::last_error::LastError;
+use crate::progress::{Backlog, Progress};
 use crate::source_metrics::SourceMetrics;
 use crate::watchdog::Watchdog;
 
@@ -17,6 +19,7 @@ pub struct SourceStatus {
     /// The number of times that partitions were assigned or revoked.
     pub(crate) rebalances: Counter,
     pub(crate) watchdog: Mutex<Watchdog>,
+    progress: Mutex<Progress>,
     refusal: Mutex<Option<String>>,
     topic_ids: Mutex<BTreeMap<String, String>>,
     /// The topics that were deleted and created again, as a change of their id shows. They stay
@@ -60,6 +63,17 @@ impl SourceStatus {
     pub fn record_offset_reset(&self, detail: &str) {
         self.metrics.offset_resets.add(1);
         warn!(detail, "messages may have been deleted from Kafka before they were read");
+    }
+
+    /// Records the messages that wait for a client that works. Its brokers have last responded at
+    /// `time`.
+    pub fn record_backlog(&self, time: Instant, backlog: Backlog) {
+        self.progress.lock().record(time, backlog);
+    }
+
+    /// The time up to which the source has counted all that its partitions had, if there is one yet.
+    pub fn complete_at(&self) -> Option<Instant> {
+        self.progress.lock().complete_at
     }
 
     pub fn set_lag(&self, messages: u64) {

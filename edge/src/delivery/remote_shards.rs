@@ -179,7 +179,7 @@ impl RemoteShards {
     }
 
     /// Introduces the edge to its cluster, and reports its status: every ten seconds, and when it
-    /// has a new tenant registry or its feed has grown.
+    /// has a new tenant registry, its feed has grown, or a Kafka source has fallen behind.
     async fn report(&self, edge: EdgeId, metrics: Arc<EdgeMetrics>) -> Removed {
         let mut registries = self.access.subscribe();
         let mut catch_up = CatchUp::default();
@@ -192,6 +192,8 @@ impl RemoteShards {
                 if has_backlog { catch_up_time.map(|time| time.as_secs()) } else { None };
             let is_signing_on = *self.is_signed_off.borrow();
             let feed = metrics.feed.due_report().filter(|_| self.reports_feed());
+            let sources =
+                metrics.sources.report(self.clock.now()).filter(|_| self.reports_sources());
             let hello = Hello {
                 is_signing_on,
                 waiting_messages: metrics.outbox_messages.get(),
@@ -204,11 +206,15 @@ impl RemoteShards {
             let with_feed = Hello {
                 feed: feed.as_ref().map(|feed| feed.encoded.clone().into()),
                 replaces_feed: feed.as_ref().is_some_and(|feed| feed.is_replacement),
+                sources: sources.as_ref().map(|sources| sources.reports.clone()),
                 ..hello.clone()
             };
             let found = self.join(with_feed).await;
             if let Some(feed) = &feed {
                 metrics.feed.confirm(feed);
+            }
+            if let Some(sources) = sources {
+                metrics.sources.confirm(sources);
             }
             if self.is_signed_off.send_replace(false)
                 && let Err(error) = self.files.remove(SIGNED_OFF).await
@@ -244,6 +250,7 @@ impl RemoteShards {
                 _ = registries.changed() => {}
                 _ = async { tokio::join!(metrics.feed.await_report(), sleep(FEED_PAUSE)) },
                     if self.reports_feed() => {}
+                () = metrics.sources.await_report(&*self.clock), if self.reports_sources() => {}
             }
         }
     }
@@ -310,6 +317,10 @@ impl RemoteShards {
 
     fn reports_feed(&self) -> bool {
         *self.level.borrow() >= Levels::FEEDS
+    }
+
+    fn reports_sources(&self) -> bool {
+        *self.level.borrow() >= Levels::SOURCE_WATERMARKS
     }
 
     fn form(&self) -> Form {

@@ -14,7 +14,7 @@ use tributary_otlp::{ClaimedCalls, Config, RequestDeltas};
 use tributary_proto::{EdgeId, ProducerId};
 use tributary_receivers::{IngestError, MemoryLimits, SourceOffset, SourceOffsets};
 use tributary_runtime::{Budget, Clock, Metric, Permit, off_runtime_if_large};
-use tributary_time::{NanoTimestamp, Timestamp};
+use tributary_time::{Millis, NanoTimestamp, Timestamp};
 use tributary_wal::MAX_RECORD_BYTES;
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
@@ -25,6 +25,7 @@ use crate::input::pods::Pods;
 use crate::input::tenants::{EdgeTenant, Tenants};
 use crate::journal::record::{Record, RequestHeader};
 use crate::metrics::{EdgeMetrics, RequestCounts};
+use crate::source_feeds::{CompleteAt, SourceFeeds};
 use crate::totals::TotalsHandle;
 
 /// A sample that is stored as it is, such as one of the node's own metrics.
@@ -131,6 +132,9 @@ impl ReservedParts {
 /// The approximate memory of a `Command` without its record and payload, in bytes. It counts
 /// against the journal's queue, so that the queue also limits many small commands.
 const COMMAND_BYTES: usize = 512;
+/// How far back the first watermark of a Kafka source lies at most. A last message that is older rather
+/// shows an idle topic or a wrong clock, and a watermark that is a day old holds no alerts.
+const MAX_SOURCE_DOWNTIME: Millis = Millis::from_hours(12);
 
 impl EdgeHandle {
     /// The edge's id, which it keeps over restarts.
@@ -158,6 +162,19 @@ impl EdgeHandle {
     /// Returns the offsets up to which earlier processes have counted the partitions of Kafka.
     pub fn recovered_offsets(&self) -> &SourceOffsets {
         &self.recovered_offsets
+    }
+
+    /// Names all Kafka sources, once. Each holds the watermark for what it feeds. Until it has caught up for
+    /// the first time, that is the time of the last message that an earlier process has counted.
+    pub fn start_sources(&self, sources: Vec<(Tenant, CompleteAt)>) {
+        let now = self.clock.now();
+        let times = self.recovered_offsets.iter().map(|offset| offset.time);
+        let last = times.filter(|time| *time > Timestamp::EPOCH).max().unwrap_or(now);
+        self.metrics.sources.start(sources, last.clamp(now - MAX_SOURCE_DOWNTIME, now));
+    }
+
+    pub fn sources(&self) -> &SourceFeeds {
+        &self.metrics.sources
     }
 
     pub fn config(&self) -> &Config {

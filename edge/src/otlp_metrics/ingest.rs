@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 use tributary_access::Volume;
-use tributary_model::Signal;
+use tributary_model::{RequestSamples, Signal};
 use tributary_otlp::count_items;
 use tributary_receivers::{ExportRequest, IngestError, PartialSuccess, Prepared};
 
@@ -39,6 +39,12 @@ impl EdgeHandle {
         let series = self.read_metrics(&sender, request, &mut charge)?;
         let stored = series.stored();
         let RequestSeries { samples, deltas, rejected, rejected_points } = series;
+        if let Some(feed) = request.offset.and_then(|_| self.metrics.sources.feed(&request.tenant))
+        {
+            for row in samples.iter().flat_map(RequestSamples::rows) {
+                feed.add_series(&row);
+            }
+        }
         let samples = self.reserve_parts(samples)?;
         let (deltas, unrecorded) = if deltas.is_empty() {
             (None, Some(guard))

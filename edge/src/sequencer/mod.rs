@@ -453,6 +453,9 @@ impl Sequencer {
                         self.journal_state.merge(at, producer, &deltas);
                     });
                     self.journal_state.offsets.extend(offset);
+                    if let Some(feed) = offset.and_then(|_| self.metrics.sources.feed(&tenant)) {
+                        feed.add_request(&deltas, &self.groups);
+                    }
                     let left_out = self.exemplars.add(&deltas, &exemplars, &self.groups);
                     self.metrics.exemplars_dropped.add(left_out);
                     self.metrics.count(&counts, self.is_group_memory_full);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tributary_access::TenantRegistry;
-use tributary_model::{EdgeScope, Feed, Tenant};
+use tributary_model::{EdgeScope, Feed, FeedSource, Tenant};
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_proto::{EdgeId, ShardId, Timeline};
 use tributary_time::{Millis, Timestamp};
@@ -166,10 +166,29 @@ impl ClusterMetadata {
             Some(feed) => feed.clone(),
             None => Feed::unreported(self.edges.get(&id).map_or("", |edge| &edge.region)).into(),
         };
-        match self.scope_of(edge) {
+        let owner = feed.source.as_ref().map_or(Some(edge), |source| source.edge.parse().ok());
+        match owner.and_then(|owner| self.scope_of(owner)) {
             Some(scope) => feed.within(scope).into(),
             None => feed,
         }
+    }
+
+    /// The Kafka sources that an id stands for, if it is not that of an edge.
+    pub fn source_of(&self, id: EdgeId) -> Option<&FeedSource> {
+        self.feeds.get(&id.to_string())?.source.as_ref()
+    }
+
+    pub fn has_edge_or_source(&self, id: EdgeId) -> bool {
+        self.edges.contains_key(&id.to_string()) || self.source_of(id).is_some()
+    }
+
+    /// The Kafka sources that are behind or down, each with its watermark.
+    pub fn held_sources(&self) -> BTreeMap<EdgeId, Timestamp> {
+        let held = self.feeds.iter().filter_map(|(id, feed)| {
+            let held_at = feed.source.as_ref()?.held_at?;
+            Some((id.parse().ok()?, held_at))
+        });
+        held.collect()
     }
 
     /// The scope that limits what an edge may send, or `None` if it may send anything. The cores
@@ -200,7 +219,11 @@ impl ClusterMetadata {
                 let name = if name.is_core() { name.to_string() } else { name.short().to_owned() };
                 if region.is_empty() { name } else { format!("{name} ({region})") }
             }
-            None => edge.to_string(),
+            None => match self.source_of(edge).map(|source| source.edge.parse()) {
+                Some(Ok(owner)) => format!("{}/kafka", self.edge_name(owner)),
+                Some(Err(_)) => "built-in/kafka".into(),
+                None => edge.to_string(),
+            },
         }
     }
 }

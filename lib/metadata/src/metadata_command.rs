@@ -164,7 +164,11 @@ impl ClusterMetadata {
         let before = self.membership.clone();
         self.carry_out(command)?;
         self.forget_departed_cores();
-        self.feeds.retain(|id, _| self.edges.contains_key(id));
+        let is_alone = self.membership.cores.len() <= 1;
+        self.feeds.retain(|id, feed| {
+            let edge = feed.source.as_ref().map_or(id, |source| &source.edge);
+            self.edges.contains_key(edge) || (edge.is_empty() && is_alone)
+        });
         self.forget_releases_of_removed_nodes();
         if self.membership != before {
             self.membership.version += 1;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tributary_time::Millis;
+use tributary_time::{Millis, Timestamp};
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::edge_scope::EdgeScope;
@@ -19,6 +19,8 @@ const MAX_LABELS: usize = 32;
 const MAX_LABEL_BYTES: usize = 4 << 10;
 /// What a tenant takes in the encoding besides its name and its labels, in bytes.
 const TENANT_BYTES: usize = 5;
+/// The most bytes that a [`FeedSource`] adds to the encoding.
+const SOURCE_BYTES: usize = 48;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Feed {
@@ -28,9 +30,20 @@ pub struct Feed {
     tenants: BTreeMap<Tenant, TenantFeed>,
     /// The series that the edge may send for any tenant, beside those that `tenants` lists.
     others: TenantFeed,
+    /// Set in the feed that the cluster keeps for the Kafka sources of an edge, from format level 3 on.
+    pub source: Option<FeedSource>,
     /// True if the edge's scope confines it to the listed tenants, so that the cores drop what it
     /// sends for any other. This field is not encoded.
     is_confined: bool,
+}
+
+/// The Kafka sources of one edge and tenant, which count as an edge of their own (decision 0146).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FeedSource {
+    /// The id of their edge. It is empty for the built-in edge of a core that is alone.
+    pub edge: String,
+    /// Their watermark, while they are behind or down.
+    pub held_at: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,6 +162,14 @@ impl Feed {
         feed
     }
 
+    /// Makes this the feed of a tenant's Kafka sources, without the series of any other tenant.
+    #[must_use]
+    pub fn into_source_of(mut self, tenant: &Tenant, source: FeedSource) -> Feed {
+        self.tenants.retain(|own, _| own == tenant);
+        let max_lag = Some(self.max_lag.unwrap_or_default());
+        Feed { max_lag, tenants: self.tenants, source: Some(source), ..Feed::default() }
+    }
+
     /// The feed of the same edge without any series.
     #[must_use]
     pub fn emptied(&self) -> Feed {
@@ -179,7 +200,7 @@ impl Feed {
     /// Whether the edge could begin to send series for a tenant, even if it has sent none so far.
     /// Only its scope can rule that out.
     pub fn may_include(&self, tenant: &Tenant) -> bool {
-        !self.is_confined || self.tenants.contains_key(tenant)
+        (!self.is_confined && self.source.is_none()) || self.tenants.contains_key(tenant)
     }
 
     /// The series of one kind that the edge may send for a tenant.
@@ -216,11 +237,15 @@ impl Feed {
             w.str(tenant.as_str());
             series.encode(&mut w);
         }
+        if let Some(FeedSource { edge, held_at }) = &self.source {
+            w.str(edge);
+            w.signed(held_at.unwrap_or(Timestamp::MAX).as_ms());
+        }
         w.into_bytes()
     }
 
     pub fn decode(encoded: &[u8]) -> Result<Self, DecodeError> {
-        if encoded.len() > Self::MAX_BYTES {
+        if encoded.len() > Self::MAX_BYTES + SOURCE_BYTES {
             return Err(DecodeError::Bad("size of a feed"));
         }
         let mut r = Reader::new(encoded);
@@ -232,8 +257,15 @@ impl Feed {
             let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
             tenants.insert(tenant, TenantFeed::decode(&mut r)?);
         }
+        let mut source = None;
+        if !r.is_empty() {
+            let edge = r.str()?.to_owned();
+            let held_at =
+                Some(Timestamp::from_ms(r.signed()?)).filter(|time| *time < Timestamp::MAX);
+            source = Some(FeedSource { edge, held_at });
+        }
         r.finish()?;
-        Ok(Feed { max_lag, tenants, others, is_confined: false })
+        Ok(Feed { max_lag, tenants, others, source, is_confined: false })
     }
 }
 

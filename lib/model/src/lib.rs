@@ -45,7 +45,7 @@ pub use batches::section::{Deltas, Section, is_filtered, is_mostly_references, s
 pub use compensated_sum::compensated_add;
 pub use edge_scope::{EdgeScope, RowCheck, is_external_label};
 pub use encoding::Encoding;
-pub use feed::{Feed, FeedKind, LabelValues};
+pub use feed::{Feed, FeedKind, FeedSource, LabelValues};
 pub use ha_labels::HaLabels;
 pub use histogram::{
     HistogramBucket, HistogramPart, InvalidHistogram, MixedSchemas, NativeHistogram,

@@ -13,5 +13,5 @@ pub use messages::SeriesPoints;
 pub use write_request::{Version, divide_into_requests, encode_write_request, written_samples};
 
 /// The header with which `tributary ctl import` marks its requests, so that they take no part in
-/// the elections of HA pairs.
+/// the elections of HA pairs, and page no one. Its value is the end of the imported range.
 pub const IMPORT_HEADER: &str = "x-tributary-import";

@@ -159,7 +159,7 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
                         "backfills": backfills.iter().map(backfill_to_json).collect::<Vec<_>>(),
                     }));
                 }
-                (answer, Output::Table) => print_list(&answer),
+                (answer, Output::Table) => print_list(&answer, &tenant_args.tenant),
             }
         }
         RuleCommand::Show { file, tenant_args } => {
@@ -272,7 +272,7 @@ async fn backfill(
     Ok(())
 }
 
-fn print_list(list: &ListRulesResponse) {
+fn print_list(list: &ListRulesResponse, tenant: &str) {
     let ListRulesResponse { groups, backfills, unreadable, pauses, evaluator } = list;
     let header =
         ["FILE", "GROUP", "RULES", "INTERVAL", "EVALUATED", "LAG", "TOOK", "FIRING", "PENDING"]
@@ -340,10 +340,14 @@ fn print_list(list: &ListRulesResponse) {
         );
     }
     if let Some((from, ..)) = gaps.keys().next() {
-        println!("'tributary ctl rule backfill --from {}' replaces them.", rfc3339::format(*from));
+        let to = gaps.keys().map(|(_, to, _)| *to).max().unwrap_or(*from);
+        let [from, to] = [from.floor(Millis::SECOND), to.ceil(Millis::SECOND)].map(rfc3339::format);
+        println!(
+            "'tributary ctl rule backfill --tenant {tenant} --from {from} --to {to}' replaces them. It uses the rules as they are now, and also computes series that were deleted."
+        );
     }
     for backfill in backfills {
-        if !backfill.is_finished || !backfill.errors.is_empty() {
+        if !backfill.is_finished || !backfill.errors.is_empty() || backfill.is_healing {
             print_backfill(backfill);
         }
     }
@@ -382,7 +386,8 @@ pub(crate) fn print_file(yaml: &str, output: Output) -> Result<()> {
 }
 
 fn print_backfill(status: &BackfillStatus) {
-    let BackfillStatus { request, permille, is_finished, errors, late_edges, .. } = status;
+    let BackfillStatus { request, permille, is_finished, errors, late_edges, is_healing, .. } =
+        status;
     let [from, to] = request
         .as_ref()
         .map_or([0, 0], |request| [request.from_ms, request.to_ms])
@@ -393,6 +398,8 @@ fn print_backfill(status: &BackfillStatus) {
     println!("The backfill from {from} to {to} {progress}.");
     if !late_edges.is_empty() {
         println!("  It was started by the late data of {}.", late_edges.join(", "));
+    } else if *is_healing {
+        println!("  It was started by data that has arrived late.");
     }
     for error in errors {
         println!("  It skipped {error}");
@@ -441,6 +448,7 @@ fn backfill_to_json(status: &BackfillStatus) -> Value {
         "finished": status.is_finished,
         "errors": status.errors,
         "late_edges": status.late_edges,
+        "is_healing": status.is_healing || !status.late_edges.is_empty(),
     })
 }
 

@@ -72,7 +72,7 @@ fn group_status(status: GroupStatus, now: Timestamp) -> RuleGroupStatus {
             .gaps
             .iter()
             .cloned()
-            .map(|Gap { from, to, reason }| RuleGap {
+            .map(|Gap { from, to, reason, .. }| RuleGap {
                 from_ms: from.as_ms(),
                 to_ms: to.as_ms(),
                 reason,
@@ -84,6 +84,7 @@ fn group_status(status: GroupStatus, now: Timestamp) -> RuleGroupStatus {
 }
 
 fn backfill_status(rules: &Rules, tenant: &Tenant, backfill: Backfill) -> BackfillStatus {
+    let is_healing = backfill.heals();
     let late_edges = rules.late_edges_of(&backfill);
     let Backfill {
         filter: RuleFilter { file, group, rule },
@@ -98,5 +99,5 @@ fn backfill_status(rules: &Rules, tenant: &Tenant, backfill: Backfill) -> Backfi
     let [from_ms, to_ms, ordered_ms] = [from, to, ordered_at].map(Timestamp::as_ms);
     let request =
         Some(BackfillRequest { tenant: tenant.to_string(), file, group, rule, from_ms, to_ms });
-    BackfillStatus { request, ordered_ms, permille, is_finished, errors, late_edges }
+    BackfillStatus { request, ordered_ms, permille, is_finished, errors, late_edges, is_healing }
 }

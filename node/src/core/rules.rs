@@ -9,6 +9,7 @@ use tributary_memory::{CountedQuery, QueryBudget};
 use tributary_model::Labels;
 use tributary_query::report::SlowQueries;
 use tributary_rules::{External, Options, Rules};
+use tributary_time::Millis;
 
 use crate::process::Process;
 use crate::rules::{ConfiguredFiles, alertmanager_target, remote_write_target};
@@ -47,6 +48,7 @@ pub(super) fn evaluation_options(process: &Process) -> Options {
         external: External { url, labels: Labels::from_pairs(&config.rules.external_labels) },
         slots: process.budgets().rule_slots(config.query.thread_count()),
         max_points: process.budgets().max_rule_points(),
+        max_healing_age: Millis::from_duration(config.rules.max_healing_age.get()),
         incidents_bytes: process.budgets().incidents_bytes,
         prometheus_semantics: config.query.prometheus_semantics,
         slow_queries: SlowQueries::new(slow_from, process.access()),

@@ -182,6 +182,9 @@ impl CoreProcess {
             .merge(web::routes())
             // A Prometheus serves its own metrics on the port of its API.
             .merge(self_metrics::metrics_route(self.process.registry().clone()))
-            .merge(remote_write::routes(self.remote_write.clone()))
+            .merge(remote_write::routes(
+                self.remote_write.clone(),
+                self.core.handle().rules.clone(),
+            ))
     }
 }

@@ -15,19 +15,17 @@ use tributary_runtime::{Cause, Outcome};
 
 struct HttpTarget {
     endpoint: Endpoint,
-    tenant: String,
     version: Version,
 }
 
 pub(crate) fn remote_write_target(name: &str, config: &RemoteWrite) -> Result<RemoteWriteTarget> {
     let target = HttpTarget {
         endpoint: Endpoint::new(&config.url, config.endpoint_settings())?,
-        tenant: config.tenant.clone(),
         version: config.version,
     };
     Ok(RemoteWriteTarget {
         name: name.into(),
-        tenant: Tenant::new(&config.tenant)?,
+        tenant: config.only_tenant().map(Tenant::new).transpose()?,
         selectors: config
             .selectors
             .iter()
@@ -43,11 +41,11 @@ pub(crate) fn remote_write_target(name: &str, config: &RemoteWrite) -> Result<Re
 
 #[async_trait]
 impl RemoteWriteClient for HttpTarget {
-    async fn send(&self, body: Bytes, samples: u64) -> Outcome {
+    async fn send(&self, tenant: &Tenant, body: Bytes, samples: u64) -> Outcome {
         let headers = self.version.headers();
         let request = Request {
             headers: &headers,
-            tenant: &self.tenant,
+            tenant: tenant.as_str(),
             body: vec![body],
             ..Request::default()
         };

@@ -37,7 +37,7 @@ impl RemoteStore {
     pub(crate) fn target(&self) -> RemoteWriteTarget {
         RemoteWriteTarget {
             name: "store".into(),
-            tenant: Tenant::system(),
+            tenant: Some(Tenant::system()),
             selectors: vec![parse_selector("clock").expect("it is valid")],
             version: Version::Two,
             delay: Duration::from_secs(5),
@@ -54,7 +54,7 @@ impl RemoteStore {
 
 #[async_trait]
 impl RemoteWriteClient for RemoteStore {
-    async fn send(&self, body: Bytes, _samples: u64) -> Outcome {
+    async fn send(&self, _: &Tenant, body: Bytes, _samples: u64) -> Outcome {
         pause(1..300).await;
         if one_in(6) {
             return Outcome::unavailable(Cause::Connection, "the request is lost");

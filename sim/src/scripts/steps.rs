@@ -138,7 +138,7 @@ impl EdgeNode {
     }
 
     /// Sends a sample by remote write, and returns whether the edge has acknowledged it.
-    pub(super) async fn write_sample(&self, labels: Labels, time: Timestamp, value: f64) -> bool {
+    pub(crate) async fn write_sample(&self, labels: Labels, time: Timestamp, value: f64) -> bool {
         let series = (labels, vec![(time, value.into())]);
         let request = WriteRequest {
             tenant: Tenant::default(),

@@ -14,6 +14,7 @@ from google.protobuf.message import DecodeError
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
 from testing.harness import faults, otlp, ports, processes, write_file
+from testing.harness.alerts import AlertRecorder, rule_group
 from testing.harness.client import CALLS
 from testing.harness.cluster import Cluster
 from testing.harness.peers.collector import collector
@@ -196,10 +197,14 @@ def test_a_request_with_invalid_utf_8_leaves_its_neighbours_readable(tmp_path, b
     assert len(consume(broker.plain, "neighbours")) < 100, "the other requests are still joined"
 
 
-@contextlib.contextmanager
 def cut_off(broker):
     """Nothing reaches the broker's ports, and nothing comes from them."""
-    rules = "".join(f"ip {side} {broker.host} drop; " for side in ("saddr", "daddr"))
+    return dropping(f"ip saddr {broker.host}", f"ip daddr {broker.host}")
+
+
+@contextlib.contextmanager
+def dropping(*matches):
+    rules = "".join(f"{match} drop; " for match in matches)
     processes.run(["nft", f"table ip cut {{ chain out {{ type filter hook output priority 0; {rules}}}; }}"])
     yield
     processes.run(["nft", "delete table ip cut"])
@@ -252,6 +257,59 @@ def test_no_edge_needs_a_restart_while_one_of_three_brokers_after_the_other_fail
         assert len(copies) == sent
         eventually(lambda: all(node.counters("^tributary_source_up$") == 1 for node in nodes), 120)
         print(f"{sent} spans. New clients:", [node.counters("source_client_restarts_total$") for node in nodes])
+
+
+@pytest.mark.long(minutes=9)
+@pytest.mark.root("cuts a broker off")
+def test_an_unreachable_broker_pages_no_healthy_service_and_hides_no_failure(tmp_path):
+    """`pay` and `mail` send through a Collector and Kafka, and `cart` directly to the same edge."""
+    java()
+    rate = "sum by (service_name) (rate(%s[30s]))"
+    failures = rate % (CALLS + '{status_code="STATUS_CODE_ERROR"}')
+    alerts = {"alert": "Silent", "expr": f"{rate % CALLS} < 1"}, {"alert": "Failing", "expr": f"{failures} > 0"}
+    with faults.isolated(), contextlib.ExitStack() as stack:
+        broker, pages = stack.enter_context(kafka(tmp_path)), stack.enter_context(AlertRecorder())
+        create(AdminClient({"bootstrap.servers": broker.plain}), "otlp_spans")
+        sender = stack.enter_context(collector(tmp_path, {"kafka": {"brokers": [broker.plain]}}))
+        cluster = stack.enter_context(Cluster(tmp_path, "a", rules={"alertmanagers": [{"url": pages.url}]}))
+        core, edge = cluster.cores[0], cluster.add_edge("eu")
+        edge.config |= {"sources": {"bus": {"kafka": {"brokers": [broker.plain]}}}}
+        cluster.start(core, edge)
+        status, running = {"pay": 0, "mail": 0}, {"cart"}
+
+        def send():
+            for service, code in status.items():
+                otlp.send(sender, otlp.spans(5, service, "GET /", status=code), otlp.PROTOBUF)
+            for service in list(running):
+                otlp.send(edge, otlp.spans(5, service, "GET /"), otlp.PROTOBUF)
+
+        def paged(name):
+            return {alert["labels"]["service_name"] for alert in pages.named(name)}
+
+        def late_edges():
+            (group,) = (group for group in core.api("rules")["data"]["groups"] if group["name"] == "g")
+            return {name for rule in group["rules"] for name in rule.get("lateEdges", [])}
+
+        stack.callback(Probe(send, 1).stop)
+        eventually(lambda: len(core.query(f"{rate % CALLS} > 4")) == 3, 120, every=1)
+        core.ctl_text("rule", "apply", write_file(tmp_path, "rules.yml", {"groups": [rule_group("g", "10s", *alerts)]}))
+        time.sleep(30)
+        assert not late_edges(), "a source that works holds nothing"
+
+        port = broker.plain.split(":")[1]
+        with dropping(f"tcp sport {port}", f"tcp dport {port}"):
+            time.sleep(40)
+            status["pay"] = 2
+            running.clear()
+            time.sleep(20)
+            status["pay"] = 0
+            time.sleep(120)
+            assert paged("Silent") == {"cart"}
+            assert late_edges() == {"eu (eu)/kafka"}
+        eventually(lambda: paged("Failing"), 240, every=1)
+        eventually(lambda: not late_edges(), 240, every=1)
+        time.sleep(40)
+        assert (paged("Silent"), paged("Failing")) == ({"cart"}, {"pay"})
 
 
 def is_in_sync(admin, topic):

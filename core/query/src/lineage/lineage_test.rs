@@ -94,10 +94,9 @@ fn result_names_the_series_from_which_it_is_made() {
 
 #[test]
 fn too_many_sources_become_one_with_the_labels_that_all_share() {
-    let mut union = Lineage::default();
-    for number in 0..2 * MAX_SOURCES {
-        union = union.union(lineage(&format!("sum by (service, l{number}) (m{number})")));
-    }
+    let queries =
+        (0..=MAX_SOURCES).map(|number| format!("sum by (service, l{number}) (m{number})"));
+    let union = Lineage::union_of(queries.map(|query| lineage(&query)));
     assert!(union.sources.len() <= MAX_SOURCES);
     assert!(union.sources[0].matchers.is_empty());
     assert_eq!(union.sources[0].shared, Grouping::By(vec!["service".into()]));

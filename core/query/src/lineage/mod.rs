@@ -26,7 +26,7 @@ use crate::steps::Steps;
 
 /// The most sources that a lineage lists. More are replaced by one, which stands for all series of
 /// the tenant.
-const MAX_SOURCES: usize = 256;
+const MAX_SOURCES: usize = 2048;
 /// The functions whose result rises with their argument.
 const RISING: [&str; 7] = ["ceil", "floor", "exp", "sqrt", "ln", "log2", "log10"];
 /// The labels that usually say where a series comes from. Two sums that select different values of
@@ -62,6 +62,9 @@ pub struct Source {
     shared: Grouping,
     /// The labels that recording rules have given to all results that come from this source.
     recorded_labels: Vec<(String, String)>,
+    /// Set if one low part of a result's series is enough to make the result low, as with `min(x)`, or
+    /// to cause it, as with `count(x == 0)`. It has the labels that tell these parts apart.
+    pub parts: Option<Grouping>,
 }
 
 /// A callback that returns the lineage of the series that a selector reads, if recording rules
@@ -96,30 +99,41 @@ impl Source {
     }
 
     fn shares(&self, label: &str) -> bool {
-        match &self.shared {
-            Grouping::By(names) => names.iter().any(|name| name == label),
-            Grouping::Without(names) => {
-                label != METRIC_NAME && names.iter().all(|name| name != label)
-            }
-        }
+        keeps(&self.shared, label)
     }
 
     fn group(&mut self, grouping: &Grouping) {
-        self.recorded_labels.retain(|(name, _)| grouping.keeps(name));
-        match (grouping, &mut self.shared) {
-            (Grouping::By(names), _) => {
-                let shared = names.iter().filter(|name| self.shares(name));
-                self.shared = Grouping::By(shared.cloned().collect());
-            }
-            (Grouping::Without(dropped), Grouping::By(names)) => {
-                names.retain(|name| !dropped.contains(name));
-            }
-            (Grouping::Without(dropped), Grouping::Without(names)) => {
-                names.extend_from_slice(dropped);
-                names.sort_unstable();
-                names.dedup();
-            }
+        self.recorded_labels.retain(|(name, _)| keeps(grouping, name));
+        narrow(&mut self.shared, grouping);
+        if let Some(parts) = self.parts.as_mut().filter(|_| !self.is_tested_for_being_low) {
+            narrow(parts, grouping);
         }
+    }
+}
+
+/// Reduces the labels that `kept` keeps to those that `grouping` keeps too.
+fn narrow(kept: &mut Grouping, grouping: &Grouping) {
+    match (grouping, &mut *kept) {
+        (Grouping::By(names), _) => {
+            let both = names.iter().filter(|name| keeps(kept, name));
+            *kept = Grouping::By(both.cloned().collect());
+        }
+        (Grouping::Without(dropped), Grouping::By(names)) => {
+            names.retain(|name| !dropped.contains(name));
+        }
+        (Grouping::Without(dropped), Grouping::Without(names)) => {
+            names.extend_from_slice(dropped);
+            names.sort_unstable();
+            names.dedup();
+        }
+    }
+}
+
+/// As [`Grouping::keeps`], but for names that need not be sorted.
+fn keeps(grouping: &Grouping, label: &str) -> bool {
+    match grouping {
+        Grouping::By(names) => names.iter().any(|name| name == label),
+        Grouping::Without(names) => label != METRIC_NAME && names.iter().all(|name| name != label),
     }
 }
 
@@ -179,42 +193,60 @@ impl Lineage {
     #[must_use]
     pub fn untested(mut self) -> Self {
         for source in &mut self.sources {
-            source.is_tested_for_being_low = false;
+            if std::mem::take(&mut source.is_tested_for_being_low) {
+                source.parts = None;
+            }
         }
         self
     }
 
-    /// Returns the lineage of the results of two queries together.
-    #[must_use]
-    pub fn union(self, other: Lineage) -> Self {
+    /// Returns the lineage of the results of several queries together.
+    pub fn union_of(lineages: impl IntoIterator<Item = Lineage>) -> Self {
+        let mut all = Lineage::default();
+        for Lineage { sources, bias } in lineages {
+            all.sources.extend(sources);
+            all.bias = all.bias.with(bias);
+        }
+        all.limited()
+    }
+
+    fn union(self, other: Lineage) -> Self {
         let bias = self.bias.with(other.bias);
         self.joined(other, bias)
     }
 
     fn joined(mut self, other: Lineage, bias: Bias) -> Self {
+        let has_both = !self.sources.is_empty() && !other.sources.is_empty();
+        self.sources.extend(other.sources);
+        self.bias = bias;
+        if has_both { self.limited() } else { self }
+    }
+
+    /// Removes repeated sources, and merges all into one if there are too many.
+    fn limited(mut self) -> Self {
         let key = |source: &Source| {
             let matchers: Vec<_> = source.matchers.iter().map(Matcher::to_string).collect();
-            let Source { shared, can_mislead, is_tested_for_being_low, recorded_labels, .. } =
-                source;
+            let Source {
+                shared, can_mislead, is_tested_for_being_low, recorded_labels, parts, ..
+            } = source;
             format!(
-                "{matchers:?} {shared:?} {can_mislead} {is_tested_for_being_low} {recorded_labels:?}"
+                "{matchers:?} {shared:?} {can_mislead} {is_tested_for_being_low} {recorded_labels:?} {parts:?}"
             )
         };
-        if !self.sources.is_empty() && !other.sources.is_empty() {
-            let known: BTreeSet<_> = self.sources.iter().map(key).collect();
-            self.sources.extend(other.sources.into_iter().filter(|new| !known.contains(&key(new))));
-        } else {
-            self.sources.extend(other.sources);
-        }
+        let mut known = BTreeSet::new();
+        self.sources.retain(|source| known.insert(key(source)));
         if self.sources.len() > MAX_SOURCES {
             let can_mislead = self.sources.iter().any(|source| source.can_mislead);
-            let mut merged = Source { can_mislead, ..every_series(Vec::new()) };
+            let is_tested_for_being_low =
+                self.sources.iter().any(|own| own.is_tested_for_being_low);
+            let mut merged =
+                Source { can_mislead, is_tested_for_being_low, ..every_series(Vec::new()) };
             for source in &self.sources {
                 merged.group(&source.shared);
             }
             self.sources = vec![merged];
         }
-        Lineage { sources: self.sources, bias }
+        self
     }
 
     fn grouped(mut self, grouping: &Grouping) -> Self {
@@ -243,7 +275,7 @@ impl Lineage {
         self
     }
 
-    fn aggregated(self, Aggregation { op, grouping }: &Aggregation) -> Self {
+    fn aggregated(mut self, Aggregation { op, grouping }: &Aggregation) -> Self {
         let bias = match (op, self.bias) {
             (AggregateOp::Sum | AggregateOp::Count, Bias::Low { .. }) => self.bias,
             (AggregateOp::Sum, Bias::None) | (AggregateOp::Count, _) => {
@@ -252,7 +284,13 @@ impl Lineage {
             (AggregateOp::Sum, _) => Bias::Any,
             (AggregateOp::Avg | AggregateOp::Min | AggregateOp::Max, bias) => bias,
         };
-        self.grouped(grouping).biased(bias)
+        for source in &mut self.sources {
+            let has_parts = *op == AggregateOp::Min || source.is_tested_for_being_low;
+            let parts = has_parts.then(|| source.parts.take().unwrap_or(source.shared.clone()));
+            source.group(grouping);
+            source.parts = parts;
+        }
+        self.biased(bias)
     }
 }
 
@@ -263,6 +301,7 @@ fn every_series(matchers: Vec<Matcher>) -> Source {
         is_tested_for_being_low: false,
         shared: Grouping::Without(Vec::new()),
         recorded_labels: Vec::new(),
+        parts: None,
     }
 }
 
@@ -399,6 +438,14 @@ fn binary(
         }
         BinaryOp::Trim(_) => (left.lineage.bias, false),
     };
+    if let BinaryOp::Comparison(op) = op
+        && !is_test_for_any(op, left.constant, right.constant)
+    {
+        // One part is not enough for `count(x == 0) > 3`.
+        for source in left.lineage.sources.iter_mut().chain(&mut right.lineage.sources) {
+            source.parts.take_if(|_| source.is_tested_for_being_low);
+        }
+    }
     if can_mislead && let BinaryOp::Comparison(op) = op {
         match (op, left.constant, right.constant) {
             (Comparison::Less | Comparison::LessOrEqual, ..)
@@ -425,6 +472,17 @@ fn binary(
     let lineage = left.joined(right, bias);
     let lineage = if can_mislead { lineage.misleading() } else { lineage };
     Operand { lineage, is_scalar, constant: None }
+}
+
+/// Whether a comparison with these constant operands holds for a count of one.
+fn is_test_for_any(op: Comparison, left: Option<f64>, right: Option<f64>) -> bool {
+    matches!(
+        (left, op, right),
+        (_, Comparison::Greater | Comparison::NotEqual, Some(0.0))
+            | (_, Comparison::GreaterOrEqual, Some(1.0))
+            | (Some(0.0), Comparison::Less | Comparison::NotEqual, _)
+            | (Some(1.0), Comparison::LessOrEqual, _)
+    )
 }
 
 fn bias_of_arithmetic(op: Arithmetic, left: &Operand, right: &Operand) -> Bias {

@@ -1,8 +1,10 @@
-//! The fuzz target for the messages by which cores aggregate stored samples together.
+//! The fuzz target for the messages by which cores aggregate stored samples together, and ask for
+//! changes to the past.
 
 use futures::FutureExt;
 use prost::Message;
 use tributary_model::{Labels, Naming, Tenant};
+use tributary_proto::ShardId;
 use tributary_proto::query::{self as proto, answer};
 use tributary_query::Steps;
 use tributary_query::pushdown::AggregateRow;
@@ -10,9 +12,12 @@ use tributary_query::source::{
     AggregateOp, Aggregation, Computation, Grouping, RangeFunction, ScanRequest,
 };
 use tributary_selection::Matcher;
+use tributary_store::MAX_LATE_PERIODS;
 use tributary_time::{Millis, Timestamp};
 
 use super::samples::{read_aggregates, write_aggregates};
+use crate::deleted_ranges;
+use crate::late_data::LateData;
 use crate::options::Options;
 use crate::reading::{Reading, Sources};
 use crate::samples::outputs::Outputs;
@@ -38,6 +43,13 @@ pub fn check(bytes: &[u8]) {
             merge(op, response.clone()).now_or_never();
         }
     }
+    if let Ok(proto::Answer { kind: Some(response), .. }) = proto::Answer::decode(bytes) {
+        let mut late = LateData::default();
+        let _ = late.add(&[ShardId(0)], response.clone());
+        assert!(late.periods.len() <= MAX_LATE_PERIODS);
+        assert!(late.periods.iter().all(|period| period.from <= period.to));
+        let _ = deleted_ranges::read_response(response);
+    }
 }
 
 /// Returns valid messages for the fuzzer's initial corpus.
@@ -54,6 +66,16 @@ pub fn seeds() -> Vec<Vec<u8>> {
         if let answer::Kind::Samples(response) = write_aggregates(part) {
             seeds.push(response.encode_to_vec());
         }
+    }
+    let periods = vec![proto::LatePeriod { edge: Some(vec![1; 16].into()), ..Default::default() }];
+    let shards = vec![proto::ShardLatePeriods { periods, ..Default::default() }];
+    let ranges = vec![proto::TimeRange { from_ms: 1, to_ms: 2 }];
+    let series = vec![proto::DeletedSeries { id: vec![1; 16].into(), ranges }];
+    for kind in [
+        answer::Kind::LatePeriods(proto::LatePeriodsResponse { shards }),
+        answer::Kind::DeletedRanges(proto::DeletedRangesResponse { series }),
+    ] {
+        seeds.push(proto::Answer { kind: Some(kind), report: None }.encode_to_vec());
     }
     seeds
 }

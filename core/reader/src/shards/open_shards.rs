@@ -83,8 +83,11 @@ impl OpenShards {
         let (warnings, unreachable) = problems(&views, &failed, &found);
         let own = views.iter().map(|view| awaited.relevant(&view.completeness()));
         let reported = remote.iter().flat_map(|core| &core.states);
-        let watermarks =
+        let mut watermarks =
             Watermarks::from_shards(own.chain(reported.map(|state| state.completeness.clone())));
+        let mut sources = environment.facts.held_sources();
+        sources.retain(|source, _| !awaited.not_awaited.contains(source));
+        watermarks.overdue.append(&mut sources);
         Ok(OpenShards {
             views,
             remote,
@@ -99,6 +102,19 @@ impl OpenShards {
             bounds_ns: OnceLock::new(),
             deletes: OnceLock::new(),
         })
+    }
+
+    /// Opens the shards without waiting for any data. Fails unless all of them are current.
+    pub(crate) async fn open_all(
+        environment: &Environment,
+        tenant: &Tenant,
+    ) -> Result<Self, SourceError> {
+        let awaited = AwaitedData { requested_to: Timestamp::MIN, ..AwaitedData::ALL };
+        let open = OpenShards::open(environment, tenant, &awaited, Placement::Near).await?;
+        match open.unreachable.clone().or(open.warnings.first().map(Warning::to_string)) {
+            Some(problem) => Err(SourceError::Store(problem)),
+            None => Ok(open),
+        }
     }
 
     /// The shards of this core in which the tenant has wanted data.

@@ -6,7 +6,8 @@ use tributary_metadata::{AuditEvent, MetadataCommand, RuleChange};
 use tributary_model::Tenant;
 use tributary_proto::EdgeId;
 use tributary_proto::link::Levels;
-use tributary_time::Timestamp;
+use tributary_reader::LateCursor;
+use tributary_time::{Millis, Timestamp};
 
 use super::document::{Key, Kind, pack, unpack};
 use super::scheduled_group::ScheduledGroup;
@@ -17,8 +18,18 @@ use crate::evaluation::Gap;
 /// The key of the document in which release 0.2.0 keeps the outages of all tenants.
 pub(crate) const OUTAGES: &str = "outages";
 
+/// The least time after a timestamp at which a rule is evaluated that reads only samples, and one that
+/// reads span metrics. Samples with a shorter delay were there.
+const WAIT_FOR_SAMPLES: Millis = Millis::SECOND;
+const WAIT_FOR_SPANS: Millis = Millis::from_secs(10);
+
 /// Edges, each with the time from which on rules were evaluated without its data.
 pub type Outages = BTreeMap<EdgeId, Timestamp>;
+
+/// The missed alerts that still fired at the end of a chunk of a healing, each by a hash, with the time up
+/// to which the healing writes their series. They are sent only when their end is known, so after a
+/// restart their series must not count as proof that they were.
+pub(crate) type UnsentAlerts = BTreeMap<u64, Timestamp>;
 
 /// Selects rules by the names of their file, rule group and rule. An empty name matches any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,34 +53,63 @@ pub struct Backfill {
     /// The reason for each rule that could not be filled in.
     pub errors: Vec<String>,
     /// The outages of edges that the backfill **heals** by evaluating rules again with the late
-    /// data. It is empty if an operator has ordered the backfill. A healing backfill evaluates the
-    /// recording and alerting rules that read data of these edges, and goes on beyond `to` to the
-    /// present.
+    /// data. A healing backfill evaluates the recording and alerting rules that read the data, and
+    /// goes on beyond `to` to the present. That of an operator has neither these nor `late_inputs`.
     pub outages: Outages,
+    /// The other late data that the backfill heals.
+    pub late_inputs: Option<LateInputs>,
+    /// The cursor that is saved when the healing of `late_inputs` has finished.
+    pub(crate) late_cursor: Option<LateCursor>,
     /// The rules that are done, by [`ScheduledGroup::id_of`].
     pub(crate) done: BTreeSet<u64>,
     /// The rule that is being filled in, and its next timestamp.
     pub(crate) position: Option<(u64, Timestamp)>,
+    pub(crate) unsent: UnsentAlerts,
+}
+
+/// The kinds of data that have arrived late in a period.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LateInputs {
+    pub(crate) has_spans: bool,
+    /// The longest delay of samples.
+    pub(crate) samples_delay: Millis,
+    /// The time of the earliest data that does not come from an import. Missed alerts that had ended
+    /// before are not notified. `None` if all of it may.
+    pub(crate) notifies_from: Option<Timestamp>,
+}
+
+impl LateInputs {
+    /// Whether a rule may have been evaluated without some of the data that it reads directly. `index`
+    /// is its position in its rule group.
+    pub(crate) fn affect(&self, scheduled: &ScheduledGroup, index: usize) -> bool {
+        let reads_spans = scheduled.reads_spans[index];
+        let waited = if reads_spans { WAIT_FOR_SPANS } else { WAIT_FOR_SAMPLES };
+        let reads_samples =
+            !scheduled.is_built_in() && !scheduled.group.rules[index].selectors.is_empty();
+        (self.has_spans && reads_spans)
+            || (reads_samples && self.samples_delay > scheduled.group.query_offset.max(waited))
+    }
+
+    pub(crate) fn affect_group(&self, scheduled: &ScheduledGroup) -> bool {
+        (0..scheduled.group.rules.len()).any(|index| self.affect(scheduled, index))
+    }
 }
 
 impl RuleFilter {
-    /// The recording rules of a rule group that match the filter.
-    pub(crate) fn rules<'a>(
-        &self,
-        scheduled: &'a ScheduledGroup,
-    ) -> impl Iterator<Item = &'a Rule> {
+    /// Whether a rule is a recording rule that matches the filter.
+    pub(crate) fn matches(&self, scheduled: &ScheduledGroup, rule: &Rule) -> bool {
         let passes = |wanted: &str, name: &str| wanted.is_empty() || wanted == name;
-        let has_group =
-            passes(&self.file, &scheduled.file) && passes(&self.group, &scheduled.group.name);
-        scheduled.group.rules.iter().filter(move |rule| {
-            has_group && rule.alerting.is_none() && passes(&self.rule, &rule.name)
-        })
+        rule.alerting.is_none()
+            && passes(&self.file, &scheduled.file)
+            && passes(&self.group, &scheduled.group.name)
+            && passes(&self.rule, &rule.name)
     }
 }
 
 impl Backfill {
-    pub(crate) fn heals(&self) -> bool {
-        !self.outages.is_empty()
+    /// Whether late data has started the backfill, and no operator.
+    pub fn heals(&self) -> bool {
+        !self.outages.is_empty() || self.late_inputs.is_some()
     }
 
     pub(crate) fn key(&self, tenant: &Tenant) -> Key {
@@ -87,6 +127,7 @@ impl Backfill {
         self.is_finished
             && self.from <= gap.from
             && gap.to <= self.to
+            && gap.data_at <= Some(self.ordered_at)
             && recording.all(|rule| self.done.contains(&scheduled.id_of(rule)))
     }
 }
@@ -119,8 +160,8 @@ impl Rules {
         saved.and_then(|saved| unpack(&saved).ok()).unwrap_or_default()
     }
 
-    /// The backfill that is healing outages for a tenant. If there is none, this returns an empty
-    /// one without outages.
+    /// The backfill that is healing a tenant's late data. If there is none, this returns an empty one
+    /// that heals nothing.
     pub(crate) fn healing(&self, tenant: &Tenant) -> Backfill {
         let saved = self.cluster.rule_states().states.get(&Kind::Healing.key(tenant, "")).cloned();
         let order = saved.and_then(|saved| unpack::<Backfill>(&saved).ok());
@@ -146,7 +187,10 @@ impl Rules {
         }
         let rules = self.rules_of(tenant);
         let ordered_at = self.clock.now();
-        if !rules.groups.iter().any(|scheduled| filter.rules(scheduled).next().is_some()) {
+        let has_match = |scheduled: &ScheduledGroup| {
+            scheduled.group.rules.iter().any(|rule| filter.matches(scheduled, rule))
+        };
+        if !rules.groups.iter().any(|scheduled| has_match(scheduled)) {
             return Err(RulesError::NotFound(
                 "no recording rule has these names: see 'tributary ctl rule list'".into(),
             ));

@@ -208,7 +208,7 @@ pub(crate) fn units(rules: &[(&ScheduledGroup, &Rule)]) -> Vec<Unit> {
         for reader in readers {
             needs[reader].insert(writer);
             // The reader must not see what a later rule writes at the same timestamp.
-            if writer > reader && rules[writer].0.key == rules[reader].0.key {
+            if writer > reader && std::ptr::eq(rules[writer].0, rules[reader].0) {
                 needs[writer].insert(reader);
             }
         }

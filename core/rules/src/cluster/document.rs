@@ -45,7 +45,8 @@ pub(crate) enum Kind {
     Pause,
     Group,
     Backfill,
-    /// A tenant's latest backfill for late edges. The name in its key is empty.
+    /// A tenant's latest backfill for late data, with an empty name in its key, and the latest that
+    /// has failed.
     Healing,
     /// How far samples have been sent to a remote write target.
     Target,
@@ -57,11 +58,17 @@ pub(crate) enum Kind {
     Outages,
     /// What other edges have taken over from dead ones.
     Handovers,
+    /// The versions of the rules of a rule group.
+    Versions,
+    /// The late periods of a tenant that have been healed. The name in its key is empty.
+    LateCursor,
+    /// When a tenant has last imported samples. The name in its key is empty.
+    Import,
 }
 
 impl Kind {
     /// The kinds of the documents that an evaluator saves for its tenant.
-    pub(crate) const STATES: [Kind; 8] = [
+    pub(crate) const STATES: [Kind; 11] = [
         Kind::Group,
         Kind::Backfill,
         Kind::Healing,
@@ -70,10 +77,18 @@ impl Kind {
         Kind::Examination,
         Kind::Outages,
         Kind::Handovers,
+        Kind::Versions,
+        Kind::LateCursor,
+        Kind::Import,
     ];
 
     pub(crate) fn key(self, tenant: &Tenant, name: &str) -> Key {
         format!("{}{tenant}/{name}", self.prefix()).into()
+    }
+
+    /// The key of this kind with the tenant and the name of a key of the `other` kind.
+    pub(crate) fn key_in_place_of(self, other: Kind, key: &Key) -> Key {
+        format!("{}{}", self.prefix(), &key[other.prefix().len()..]).into()
     }
 
     /// The documents of this kind, each with its tenant and its name.
@@ -120,6 +135,9 @@ impl Kind {
             Kind::Examination => "examination/",
             Kind::Outages => "outages/",
             Kind::Handovers => "handovers/",
+            Kind::Versions => "versions/",
+            Kind::LateCursor => "late/",
+            Kind::Import => "import/",
         }
     }
 }

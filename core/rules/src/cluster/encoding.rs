@@ -4,12 +4,15 @@
 
 use tributary_incidents::{Progress, Record};
 use tributary_model::Labels;
+use tributary_proto::ShardId;
+use tributary_reader::LateCursor;
 use tributary_time::{Millis, Timestamp};
 
-use super::backfill::{Backfill, Outages, RuleFilter};
+use super::backfill::{Backfill, LateInputs, Outages, RuleFilter};
 use super::document::Document;
 use super::handovers::{Handover, Handovers};
-use super::remote_write_target::TargetPosition;
+use super::remote_write_target::{LatePart, LateProgress, TargetPosition};
+use super::versions::RuleVersions;
 use crate::evaluation::{Alert, AlertPhase, Gap, GroupState, RuleState};
 use crate::slo::Thresholds;
 
@@ -22,6 +25,7 @@ pub(crate) mod proto {
 trait PlainMessage: prost::Message + Default + Clone {}
 
 impl PlainMessage for proto::CoreReport {}
+impl PlainMessage for proto::Import {}
 impl PlainMessage for proto::Pause {}
 impl PlainMessage for proto::StoredFile {}
 
@@ -116,7 +120,14 @@ impl Document for Backfill {
             position: self
                 .position
                 .map(|(rule, next)| proto::BackfillPosition { rule, next_ms: next.as_ms() }),
-            outages: self.heals().then(|| self.outages.to_message()),
+            outages: (!self.outages.is_empty()).then(|| self.outages.to_message()),
+            late_inputs: self.late_inputs.map(|inputs| proto::LateInputs {
+                has_spans: inputs.has_spans,
+                samples_delay_ms: inputs.samples_delay.as_ms(),
+                notifies_from_ms: inputs.notifies_from.map(Timestamp::as_ms),
+            }),
+            unsent_until_ms: self.unsent.iter().map(|(key, until)| (*key, until.as_ms())).collect(),
+            late_cursor: self.late_cursor.as_ref().map(LateCursor::to_message),
         }
     }
 
@@ -135,7 +146,57 @@ impl Document for Backfill {
                 .position
                 .map(|position| (position.rule, Timestamp::from_ms(position.next_ms))),
             outages: message.outages.map(Outages::from_message).unwrap_or_default(),
+            late_inputs: message.late_inputs.map(|inputs| LateInputs {
+                has_spans: inputs.has_spans,
+                samples_delay: Millis::from_ms(inputs.samples_delay_ms),
+                notifies_from: inputs.notifies_from_ms.map(Timestamp::from_ms),
+            }),
+            unsent: (message.unsent_until_ms.into_iter())
+                .map(|(key, ms)| (key, Timestamp::from_ms(ms)))
+                .collect(),
+            late_cursor: message.late_cursor.map(LateCursor::from_message),
         }
+    }
+}
+
+impl Document for LateCursor {
+    type Message = proto::LateCursor;
+
+    fn to_message(&self) -> Self::Message {
+        let revisions = self.iter().map(|(shard, revision)| (shard.0.into(), revision.as_ms()));
+        proto::LateCursor { revision_ms_by_shard: revisions.collect() }
+    }
+
+    fn from_message(message: Self::Message) -> Self {
+        let revisions = message.revision_ms_by_shard.into_iter();
+        revisions.map(|(shard, ms)| (ShardId(shard as u16), Timestamp::from_ms(ms))).collect()
+    }
+}
+
+impl Document for RuleVersions {
+    type Message = proto::RuleVersions;
+
+    fn to_message(&self) -> Self::Message {
+        let mut versions = Vec::new();
+        for (&rule, timeline) in &self.by_rule {
+            versions.extend(timeline.iter().map(|(from, definition)| proto::RuleVersion {
+                rule,
+                from_ms: from.as_ms(),
+                definition: definition.as_deref().map(String::from),
+            }));
+        }
+        let dropped_before_ms = self.dropped_before.map(Timestamp::as_ms);
+        proto::RuleVersions { versions, dropped_before_ms }
+    }
+
+    fn from_message(message: Self::Message) -> Self {
+        let dropped_before = message.dropped_before_ms.map(Timestamp::from_ms);
+        let mut versions = RuleVersions { by_rule: Default::default(), dropped_before };
+        for proto::RuleVersion { rule, from_ms, definition } in message.versions {
+            let timeline = versions.by_rule.entry(rule).or_default();
+            timeline.insert(Timestamp::from_ms(from_ms), definition.map(Into::into));
+        }
+        versions
     }
 }
 
@@ -199,6 +260,7 @@ impl Document for TargetPosition {
             chunk,
             settled_ms: self.settled_until.as_ms(),
             abandoned_ms: self.abandoned_until.as_ms(),
+            late: self.late.as_ref().map(write_late_progress),
         }
     }
 
@@ -210,12 +272,39 @@ impl Document for TargetPosition {
             }),
             settled_until: Timestamp::from_ms(message.settled_ms),
             abandoned_until: Timestamp::from_ms(message.abandoned_ms),
+            late: message.late.map(read_late_progress),
         }
     }
 }
 
+fn write_late_progress(late: &LateProgress) -> proto::LateProgress {
+    let parts = late.parts.iter().map(|part| proto::LatePart {
+        are_results: part.are_results,
+        after_ms: part.after.as_ms(),
+        until_ms: part.until.as_ms(),
+        edge: part.edge.map(|edge| edge.to_string()),
+    });
+    proto::LateProgress { cursor: Some(late.cursor.to_message()), parts: parts.collect() }
+}
+
+fn read_late_progress(late: proto::LateProgress) -> LateProgress {
+    let parts = late.parts.into_iter().map(|part| LatePart {
+        are_results: part.are_results,
+        after: Timestamp::from_ms(part.after_ms),
+        until: Timestamp::from_ms(part.until_ms),
+        edge: part.edge.and_then(|edge| edge.parse().ok()),
+    });
+    let cursor = late.cursor.map(LateCursor::from_message).unwrap_or_default();
+    LateProgress { cursor, parts: parts.collect() }
+}
+
 fn write_gap(gap: &Gap) -> proto::Gap {
-    proto::Gap { from_ms: gap.from.as_ms(), to_ms: gap.to.as_ms(), reason: gap.reason.clone() }
+    proto::Gap {
+        from_ms: gap.from.as_ms(),
+        to_ms: gap.to.as_ms(),
+        reason: gap.reason.clone(),
+        data_ms: gap.data_at.map(Timestamp::as_ms),
+    }
 }
 
 fn read_gap(gap: proto::Gap) -> Gap {
@@ -223,6 +312,7 @@ fn read_gap(gap: proto::Gap) -> Gap {
         from: Timestamp::from_ms(gap.from_ms),
         to: Timestamp::from_ms(gap.to_ms),
         reason: gap.reason,
+        data_at: gap.data_ms.map(Timestamp::from_ms),
     }
 }
 

@@ -66,7 +66,7 @@ fn state_of_a_rule_group_keeps_its_bytes() {
     let state = GroupState {
         evaluated_at: Some(at(0)),
         seconds: 0.5,
-        gaps: vec![Gap { from: at(5), to: at(6), reason: "reason".into() }],
+        gaps: vec![Gap { from: at(5), to: at(6), reason: "reason".into(), data_at: None }],
         rules: [(7, rule), (u64::MAX, RuleState::default())].into(),
         lacks_shards_since: Some(at(8)),
     };
@@ -99,6 +99,9 @@ fn backfill_keeps_its_bytes() {
         done: [5, 6].into(),
         position: Some((7, at(8))),
         outages: Outages::new(),
+        late_inputs: None,
+        late_cursor: None,
+        unsent: Default::default(),
     };
     let outages = Outages::from([(tributary_proto::EdgeId([1; 16]), at(2))]);
     check(
@@ -122,12 +125,42 @@ fn position_of_a_target_keeps_its_bytes() {
         chunk,
         settled_until: at(2),
         abandoned_until: at(3),
+        late: None,
     };
     check(position(None), expect!["080118022003"]);
     check(position(Some((at(4), None))), expect!["08011202080418022003"]);
     check(
         position(Some((at(4), Some(Labels::from_pairs([("a", "1")]))))),
         expect!["0801120c080412080a060a016112013118022003"],
+    );
+}
+
+#[test]
+fn documents_about_late_data_keep_their_bytes() {
+    let samples_delay = Millis::from_ms(2);
+    let late_inputs =
+        Some(LateInputs { has_spans: true, samples_delay, notifies_from: Some(at(1)) });
+    let late_cursor = Some([(ShardId(3), at(4))].into());
+    check(
+        Backfill { late_inputs, late_cursor, unsent: [(5, at(6))].into(), ..Backfill::default() },
+        expect!["0a005a0608011002180162060a04080310046a0b0905000000000000001006"],
+    );
+    let timeline = [(at(1), Some("a".into())), (at(2), None)].into();
+    check(
+        RuleVersions { by_rule: [(7, timeline)].into(), dropped_before: Some(at(3)) },
+        expect!["0a0e09070000000000000010011a01610a0b09070000000000000010021003"],
+    );
+    check(proto::Import { noted_ms: 1, until_ms: 2 }, expect!["08011002"]);
+    let edge = Some(tributary_proto::EdgeId([1; 16]));
+    let parts = vec![LatePart { are_results: true, after: at(1), until: at(2), edge }];
+    let late = Some(LateProgress { cursor: [(ShardId(3), at(4))].into(), parts });
+    let [sent_until, settled_until, abandoned_until] = [Timestamp::EPOCH; 3];
+    let position = TargetPosition { sent_until, chunk: None, settled_until, abandoned_until, late };
+    check(
+        position,
+        expect![[r#"
+        2a320a060a0408031004122808011001180222203031303130313031303130313031303130313031
+        303130313031303130313031"#]],
     );
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_model::{Feed, FeedKind, METRIC_NAME, Tenant};
+use tributary_model::{Feed, FeedKind, Labels, METRIC_NAME, Tenant};
 use tributary_query::{Lineage, Source};
 use tributary_reader::{FedSeries, Selector, Views};
 use tributary_selection::{MatchOp, Matcher};
@@ -89,7 +89,7 @@ impl Lineages {
         {
             return Some(Lineage::default());
         }
-        let mut all: Option<Lineage> = None;
+        let mut all = Vec::new();
         for (writer, rule) in writers {
             if *left_bytes == 0 {
                 return Some(Lineage::unknown());
@@ -102,11 +102,10 @@ impl Lineages {
             if rule.alerting.is_none() && copied_bytes <= *left_bytes {
                 own = own.with_recorded_labels(&rule.labels);
             }
-            let union = if let Some(all) = all { all.union(own) } else { own };
-            *left_bytes = left_bytes.saturating_sub(union.bytes());
-            all = Some(union);
+            *left_bytes = left_bytes.saturating_sub(own.bytes());
+            all.push(own);
         }
-        all
+        (!all.is_empty()).then(|| Lineage::union_of(all))
     }
 
     /// Returns the selectors behind the rule `id` that may match data of an edge, each with the
@@ -133,6 +132,12 @@ impl Lineages {
     /// The part of the rule `id` that alerts on too little traffic, if it has one.
     pub(crate) fn low_test(&self, id: u64) -> Option<Arc<LowTest>> {
         self.rules.get(&id)?.low_test.clone()
+    }
+
+    /// Whether a series of this metric may be the result of a rule.
+    pub(crate) fn is_written_by_a_rule(&self, metric: &str, series: &Labels) -> bool {
+        let mut writers = self.writers.get(metric).into_iter().flatten();
+        writers.any(|(writer, index)| writer.group.rules[*index].may_write(series))
     }
 
     fn writers_of<'a>(

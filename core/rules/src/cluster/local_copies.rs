@@ -13,7 +13,6 @@ use super::document::{Kind, pack};
 use super::encoding::proto::StoredFile;
 use super::tenant_rules::TenantRules;
 use super::{Rules, RulesError, SLO_FILE, THRESHOLDS_FILE};
-use crate::definition::{Rule, RuleGroup};
 
 const NO_OBJECTIVES: &str = "{ availability: off, latency: off }";
 
@@ -101,34 +100,10 @@ fn groups_for_edges(rules: &TenantRules) -> BTreeMap<&str, Vec<Value>> {
             && (scheduled.group.on_edges || inputs.contains(&scheduled.key))
         {
             inputs.extend(&scheduled.inputs);
-            files.entry(&*scheduled.file).or_default().insert(0, group_to_json(&scheduled.group));
+            let group = &scheduled.group;
+            let own = group.rules.iter().filter(|rule| group.on_edges || rule.alerting.is_none());
+            files.entry(&*scheduled.file).or_default().insert(0, group.to_json(own));
         }
     }
     files
-}
-
-fn group_to_json(group: &RuleGroup) -> Value {
-    let rules = group.rules.iter().filter(|rule| group.on_edges || rule.alerting.is_none());
-    json!({
-        "name": group.name,
-        "interval": format!("{}ms", group.interval.as_ms()),
-        "query_offset": format!("{}ms", group.query_offset.as_ms()),
-        "limit": group.limit,
-        "rules": rules.map(rule_to_json).collect::<Vec<_>>(),
-    })
-}
-
-fn rule_to_json(Rule { name, query, labels, alerting, .. }: &Rule) -> Value {
-    let Some(alerting) = alerting else {
-        return json!({ "record": name, "expr": query, "labels": labels });
-    };
-    let annotations = alerting.annotations.iter().map(|(name, template)| (name, template.text()));
-    json!({
-        "alert": name,
-        "expr": query,
-        "for": format!("{}ms", alerting.pending.as_ms()),
-        "keep_firing_for": format!("{}ms", alerting.keep_firing.as_ms()),
-        "labels": labels,
-        "annotations": annotations.collect::<BTreeMap<_, _>>(),
-    })
 }

@@ -11,6 +11,7 @@ pub(crate) mod document;
 mod encoding;
 pub(crate) mod handovers;
 pub(crate) mod health;
+mod imports;
 pub(crate) mod incidents;
 pub(crate) mod lineages;
 mod loading;
@@ -24,6 +25,7 @@ pub(crate) mod scheduled_group;
 pub(crate) mod takeover;
 pub(crate) mod teams;
 pub(crate) mod tenant_rules;
+pub(crate) mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

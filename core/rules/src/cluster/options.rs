@@ -4,6 +4,7 @@ use tokio::sync::watch;
 use tributary_model::{Naming, Tenant};
 use tributary_query::report::SlowQueries;
 use tributary_runtime::Crash;
+use tributary_time::Millis;
 
 use super::alertmanager_target::AlertmanagerTarget;
 use super::remote_write_target::RemoteWriteTarget;
@@ -23,6 +24,8 @@ pub struct Options {
     pub slots: usize,
     /// The number of points that one query or read of the evaluator may have.
     pub max_points: usize,
+    /// How far back late data is healed, unless it is the backlog of an edge.
+    pub max_healing_age: Millis,
     /// The memory in which the searches for incidents of all tenants keep their state.
     pub incidents_bytes: usize,
     /// See [`tributary_query::Options::prometheus_semantics`].
@@ -48,6 +51,7 @@ impl Default for Options {
             builtin_alerts: None,
             slots: 4,
             max_points: 6_250_000,
+            max_healing_age: Millis::DAY,
             incidents_bytes: 384 << 20,
             prometheus_semantics: false,
             wrap_query: |query, _| query,

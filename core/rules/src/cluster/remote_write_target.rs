@@ -7,6 +7,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tributary_model::{Labels, Tenant};
 use tributary_prometheus::Version;
+use tributary_proto::EdgeId;
+use tributary_reader::LateCursor;
 use tributary_runtime::Outcome;
 use tributary_selection::Matcher;
 use tributary_time::Timestamp;
@@ -16,7 +18,8 @@ use tributary_time::Timestamp;
 pub struct RemoteWriteTarget {
     /// The name under which the target's position is saved.
     pub name: String,
-    pub tenant: Tenant,
+    /// The tenant whose series are sent. `None` stands for all but the cluster's own.
+    pub tenant: Option<Tenant>,
     pub selectors: Vec<Vec<Matcher>>,
     pub version: Version,
     /// How far sending stays behind the present, so that samples have time to arrive.
@@ -42,11 +45,39 @@ pub(crate) struct TargetPosition {
     /// The end of a time range that was partly sent and then abandoned, for example because it
     /// became too large to read. The target may already have any of the samples before this time.
     pub(crate) abandoned_until: Timestamp,
+    /// `None` below format level 3.
+    pub(crate) late: Option<LateProgress>,
+}
+
+/// What a target still has to get of the samples that have arrived after their time was sent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LateProgress {
+    /// The late periods up to this cursor have been sent, or are in `parts`.
+    pub(crate) cursor: LateCursor,
+    pub(crate) parts: Vec<LatePart>,
+}
+
+/// A period whose stored samples are sent again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LatePart {
+    /// Whether the results of rules were late. Otherwise the samples of edges were.
+    pub(crate) are_results: bool,
+    pub(crate) after: Timestamp,
+    pub(crate) until: Timestamp,
+    /// The edge that has sent all the late samples, if that is known.
+    pub(crate) edge: Option<EdgeId>,
+}
+
+impl RemoteWriteTarget {
+    /// Whether the target gets the series of a tenant. `exists` says whether the cluster has it.
+    pub(crate) fn takes(&self, tenant: &Tenant, exists: bool) -> bool {
+        self.tenant.as_ref().map_or(exists && !tenant.is_system(), |own| own == tenant)
+    }
 }
 
 #[async_trait]
 pub trait RemoteWriteClient: Send + Sync {
-    /// Sends one remote write request. `body` is compressed, and `samples` is the number of samples
-    /// in it.
-    async fn send(&self, body: Bytes, samples: u64) -> Outcome;
+    /// Sends one remote write request with series of a tenant. `body` is compressed, and `samples` is
+    /// the number of samples in it.
+    async fn send(&self, tenant: &Tenant, body: Bytes, samples: u64) -> Outcome;
 }

@@ -7,6 +7,7 @@ mod yaml;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde_json::{Value, json};
 use tributary_model::{Labels, METRIC_NAME};
 use tributary_query::ParsedQuery;
 use tributary_selection::Matcher;
@@ -73,6 +74,17 @@ impl RuleGroup {
     pub(crate) fn has_recording_rules(&self) -> bool {
         self.rules.iter().any(|rule| rule.alerting.is_none())
     }
+
+    /// The rule group as a rule file has it, with only these of its rules.
+    pub(crate) fn to_json<'a>(&self, rules: impl IntoIterator<Item = &'a Rule>) -> Value {
+        json!({
+            "name": self.name,
+            "interval": format!("{}ms", self.interval.as_ms()),
+            "query_offset": format!("{}ms", self.query_offset.as_ms()),
+            "limit": self.limit,
+            "rules": rules.into_iter().map(Rule::to_json).collect::<Vec<_>>(),
+        })
+    }
 }
 
 impl Rule {
@@ -126,6 +138,22 @@ impl Rule {
     pub(crate) fn recorded(&self, labels: &Labels) -> Labels {
         let own = self.labels.iter().map(|(name, value)| (&**name, &**value));
         with_labels(labels, own.chain([(METRIC_NAME, &*self.name)]))
+    }
+
+    fn to_json(&self) -> Value {
+        let Rule { name, query, labels, alerting, .. } = self;
+        let Some(alerting) = alerting else {
+            return json!({ "record": name, "expr": query, "labels": labels });
+        };
+        let annotations = alerting.annotations.iter().map(|(name, text)| (name, text.text()));
+        json!({
+            "alert": name,
+            "expr": query,
+            "for": format!("{}ms", alerting.pending.as_ms()),
+            "keep_firing_for": format!("{}ms", alerting.keep_firing.as_ms()),
+            "labels": labels,
+            "annotations": annotations.collect::<BTreeMap<_, _>>(),
+        })
     }
 }
 

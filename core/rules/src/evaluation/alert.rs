@@ -101,12 +101,18 @@ impl Alert {
     /// Returns the alert's samples of `ALERTS` and `ALERTS_FOR_STATE`.
     pub(crate) fn samples(&self) -> Vec<(Labels, f64)> {
         let Some(state) = self.state() else { return Vec::new() };
-        let mut alerts = self.labels.clone();
         let mut for_state = self.labels.clone();
-        alerts.set(METRIC_NAME, ALERTS);
-        alerts.set(ALERT_STATE, state);
         for_state.set(METRIC_NAME, ALERTS_FOR_STATE);
-        vec![(alerts, 1.0), (for_state, self.active_at.as_ms().div_euclid(1000) as f64)]
+        let active_s = self.active_at.as_ms().div_euclid(1000) as f64;
+        vec![(self.series_in_state(state), 1.0), (for_state, active_s)]
+    }
+
+    /// The labels of the alert's series `ALERTS` while it is `pending` or `firing`.
+    pub(crate) fn series_in_state(&self, state: &str) -> Labels {
+        let mut labels = self.labels.clone();
+        labels.set(METRIC_NAME, ALERTS);
+        labels.set(ALERT_STATE, state);
+        labels
     }
 
     /// Clamps the alert's times to `now`, after the clock was set back. An Alertmanager refuses an
@@ -198,7 +204,7 @@ pub(super) fn advance(
 
 /// Sets the annotation with the late edges, or removes it if there are none. Alerts whose
 /// annotation changes are sent again.
-pub(super) fn name_late_edges(alerts: &mut [Alert], edges_of: impl Fn(&Labels) -> Vec<String>) {
+pub(crate) fn name_late_edges(alerts: &mut [Alert], edges_of: impl Fn(&Labels) -> Vec<String>) {
     for alert in
         alerts.iter_mut().filter(|alert| alert.state().is_some() || alert.sent_at.is_none())
     {

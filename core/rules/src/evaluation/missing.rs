@@ -37,6 +37,8 @@ pub(crate) struct LowTest {
 #[derive(Clone, Debug)]
 pub(crate) struct LateEdge {
     pub(crate) name: String,
+    /// Whether it stands for the Kafka sources of an edge.
+    pub(crate) is_source: bool,
     /// The first time for which data is missing.
     pub(crate) watermark: Timestamp,
     /// The time from which on results no longer lack the edge, because others have taken over.
@@ -52,7 +54,7 @@ pub(crate) struct LateEdge {
 impl MissingData {
     /// The names of the edges whose data is missing at a timestamp. With `alert`, only the edges
     /// that feed an alert with these labels are named.
-    pub(super) fn edge_names(&self, time: Timestamp, alert: Option<&Labels>) -> Vec<String> {
+    pub(crate) fn edge_names(&self, time: Timestamp, alert: Option<&Labels>) -> Vec<String> {
         let edges = self
             .edges
             .iter()
@@ -80,10 +82,21 @@ impl MissingData {
 
     /// The warning for an alerting rule that says which edge holds its alerts, and how that ends.
     pub(super) fn warning(&self, time: Timestamp) -> Option<String> {
-        let LateEdge { name, watermark, .. } =
+        let LateEdge { name, is_source, watermark, .. } =
             self.holding(time).min_by_key(|edge| edge.watermark)?;
+        let (kind, end) = if *is_source {
+            (
+                "source",
+                "when it has read what its topics have, or when it is removed from the configuration of its edge",
+            )
+        } else {
+            (
+                "edge",
+                "when it is back, when other edges have taken over its traffic, or when an operator runs 'tributary ctl edge remove'",
+            )
+        };
         Some(format!(
-            "the data of the edge {name} is missing since {}, so the alerts that it feeds do not resolve, and do not fire for too little traffic: this ends when it is back, when other edges have taken over its traffic, or when an operator runs 'tributary ctl edge remove'",
+            "the data of the {kind} {name} is missing since {}, so the alerts that it feeds do not resolve, and do not fire for too little traffic: this ends {end}",
             rfc3339::format(*watermark)
         ))
     }

@@ -22,8 +22,9 @@ use futures::{StreamExt, stream};
 use tokio::time::Instant;
 use tributary_model::{Labels, SampleValue};
 use tributary_query::Sample;
-use tributary_time::Timestamp;
+use tributary_time::{Millis, Timestamp};
 
+pub(crate) use self::alert::name_late_edges;
 pub use self::alert::{Alert, AlertPhase};
 use self::budget::Charge;
 pub(crate) use self::budget::RuleBudget;
@@ -52,6 +53,8 @@ use crate::template::External;
 const MAX_ALERTS: usize = 10_000;
 /// The most warnings of its query that a rule keeps.
 const MAX_WARNINGS: usize = 3;
+/// For how long a query finds the last sample of a stored series.
+pub(crate) const LOOKBACK: Millis = Millis::from_mins(5);
 
 /// The state that a rule group carries from one timestamp to the next.
 #[derive(Default)]
@@ -177,7 +180,7 @@ impl RuleEvaluation<'_> {
         let RuleEvaluation { rule, state, held, samples } = self;
         let time = inputs.time;
         let missing = inputs.missing_of(rule);
-        alert::name_late_edges(&mut state.alerts, |alert| missing.edge_names(time, Some(alert)));
+        name_late_edges(&mut state.alerts, |alert| missing.edge_names(time, Some(alert)));
         state.late_edges = missing.edge_names(time, None);
         state.warnings.extend(rule.alerting.as_ref().and_then(|_| missing.warning(time)));
         let Some(mut samples) = samples.take() else { return };

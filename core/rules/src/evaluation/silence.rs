@@ -9,6 +9,9 @@
 //!    retired.
 //! 3. Would the query return it if these series still had their last values? Otherwise another
 //!    condition has ended it, such as `unless maintenance`.
+//!
+//! If any one of several parts can cause the alert, as in `min(requests:rate5m) == 0`, the first two
+//! questions are asked for each part.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,18 +19,19 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use tributary_model::{Labels, METRIC_NAME, Naming, SERVICE_NAMESPACE};
+use tributary_query::source::Grouping;
 use tributary_query::{ParsedQuery, Source};
 use tributary_reader::{ENVIRONMENTS, LE, Reader, SILENCE, Selector, listing_matcher};
 use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
-use super::Inputs;
 use super::alert::Alert;
 use super::error::EvaluationError;
 use super::expander::Expander;
 use super::missing::{LowTest, MissingData};
 use super::querier::{RuleQuery, is_temporary};
 use super::results::Results;
+use super::{Inputs, LOOKBACK};
 use crate::definition::{Alerting, Rule};
 use crate::duration::format_duration;
 
@@ -165,16 +169,34 @@ impl SilenceCheck<'_> {
 
         let naming = selector.naming();
         let mut counter = source.matchers.clone();
-        if selector.may_have_old_series() {
+        if selector.may_have_old_series() || counter.iter().all(|own| own.name() != METRIC_NAME) {
             // The calls tell the same as their durations, and are no histogram.
             counter.retain(|matcher| ![METRIC_NAME, LE].contains(&matcher.name()));
             counter.push(Matcher::equal(METRIC_NAME, &naming.calls));
         }
         let idle = Millis::from_duration(reader.idle());
-        let services = services_of(&alerts, &shared, naming);
-        let present = keys(having_spans(&shared, &counter, &services, idle)).await?;
-        let with_spans =
-            alerts.extract_if(.., |alert| present.contains(&key(&alert.labels))).collect();
+        let service_labels = [&*naming.service, SERVICE_NAMESPACE].into_iter().chain(ENVIRONMENTS);
+        let service_labels: BTreeSet<_> = service_labels.collect();
+        let mut range = Millis::from_duration(SILENCE);
+        let mut with_spans = Vec::new();
+        // The labels that tell apart the sets of series which were tested together.
+        let mut tested = shared.clone();
+        if let Some(parts) = &source.parts {
+            match parts {
+                Grouping::By(names) => tested.extend(names.iter().map(String::as_str)),
+                Grouping::Without(_) => {
+                    tested.extend(service_labels.iter().filter(|own| parts.keeps(own)));
+                }
+            }
+            tested.remove(LE);
+            // A service whose series had ended before the alert began has not caused it.
+            let began = alerts.iter().map(|alert| alert.active_at).min().unwrap_or(inputs.time);
+            range = range.min((inputs.now() - began + idle + LOOKBACK).max(idle));
+        } else {
+            let services = services_of(&alerts, &shared, naming);
+            let present = keys(having_spans(&shared, &counter, &services, idle)).await?;
+            with_spans.extend(alerts.extract_if(.., |alert| present.contains(&key(&alert.labels))));
+        }
         let last_check = inputs.time.floor(SILENCE_CHECK_INTERVAL);
         let is_check_due = inputs.time - last_check < inputs.group.interval;
         if !alerts.iter().any(|alert| is_check_due || self.is_new(alert)) {
@@ -182,15 +204,12 @@ impl SilenceCheck<'_> {
         }
 
         let services = services_of(&alerts, &shared, naming);
-        let service_labels = [&*naming.service, SERVICE_NAMESPACE].into_iter().chain(ENVIRONMENTS);
-        let service_labels: BTreeSet<_> = service_labels.collect();
         let calls = [Matcher::equal(METRIC_NAME, &naming.calls)];
-        let week = Millis::from_duration(SILENCE);
-        let earlier = having_spans(&(&shared | &service_labels), &counter, &services, week);
+        let earlier = having_spans(&(&tested | &service_labels), &counter, &services, range);
         let running = having_spans(&service_labels, &calls, &services, idle);
-        // An alert that several services share, or several environments, needs all of them to be silent.
+        // Services or environments that are tested together all have to be silent.
         let retired = format!("{earlier} and on ({}) {running}", listed(&service_labels));
-        let silent = keys(format!("{earlier} unless on ({}) ({retired})", listed(&shared))).await?;
+        let silent = keys(format!("{earlier} unless on ({}) ({retired})", listed(&tested))).await?;
         alerts.retain(|alert| silent.contains(&key(&alert.labels)));
         Ok(Findings { with_spans, silent: alerts })
     }

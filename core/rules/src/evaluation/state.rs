@@ -47,10 +47,14 @@ pub struct Gap {
     pub to: Timestamp,
     /// The reason for the gap. It continues the sentence "… because".
     pub reason: String,
+    /// When data has last arrived that the values lack. An earlier backfill has not filled the gap.
+    pub data_at: Option<Timestamp>,
 }
 
 impl Gap {
     pub(crate) const LACKS_SHARDS: &str = "some shards could not be read";
+    pub(crate) const TOO_LATE: &str =
+        "some data has arrived later than rules.max_healing_age allows";
     pub const TOO_SLOW: &str = "the rule group is too slow for its interval";
 }
 
@@ -80,17 +84,27 @@ impl GroupState {
     }
 
     pub(crate) fn add_gap(&mut self, gap: Gap, interval: Millis) {
-        let continued =
-            |known: &&mut Gap| known.reason == gap.reason && gap.from <= known.to + 2 * interval;
-        match self.gaps.iter_mut().rfind(continued) {
-            Some(known) => known.to = gap.to,
+        let margin = 2 * interval;
+        let adjoins = |known: &&mut Gap| {
+            known.reason == gap.reason
+                && gap.from <= known.to + margin
+                && known.from <= gap.to + margin
+        };
+        match self.gaps.iter_mut().rfind(adjoins) {
+            Some(known) => {
+                known.from = known.from.min(gap.from);
+                known.to = known.to.max(gap.to);
+                known.data_at = known.data_at.max(gap.data_at);
+            }
             None => self.gaps.push(gap),
         }
+        self.gaps.sort_by_key(|gap| gap.from);
         if self.gaps.len() > MAX_GAPS {
             let oldest = self.gaps.remove(0);
             let next = &mut self.gaps[0];
             next.from = oldest.from.min(next.from);
             next.to = oldest.to.max(next.to);
+            next.data_at = oldest.data_at.max(next.data_at);
             next.reason = "of several faults".into();
         }
     }

@@ -225,7 +225,8 @@ impl<'a> Assignment<'a> {
         }
         let states = self.cluster.rule_states();
         let mut tenants: BTreeSet<_> = catalogue.tenants().cloned().collect();
-        tenants.extend(rules.options.remote_write.iter().map(|target| target.tenant.clone()));
+        tenants
+            .extend(rules.options.remote_write.iter().filter_map(|target| target.tenant.clone()));
         for kind in Kind::STATES {
             tenants.extend(kind.all(&states.states).map(|(tenant, ..)| tenant));
         }

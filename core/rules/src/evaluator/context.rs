@@ -1,6 +1,7 @@
 //! The state that the tasks of one tenant share.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,17 +21,23 @@ use super::notification_queue::Sender;
 use super::readiness::{Absent, late_edges};
 use super::resources::Resources;
 use super::role::{Deposed, Role, RoleCheck};
+use super::time_share::TimeShare;
 use crate::cluster::backfill::Outages;
 use crate::cluster::document::Key;
 use crate::cluster::pauses::Pauses;
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::cluster::tenant_rules::TenantRules;
 use crate::cluster::{Rules, SLO_FILE};
-use crate::evaluation::{Correction, Lane, Querier, Results, RuleBudget, Stored};
+use crate::definition::RuleGroup;
+use crate::evaluation::{Correction, Gap, Lane, Querier, Results, RuleBudget, Stored};
 
 /// How long the queries of one timestamp are repeated while a shard cannot be read. An election
 /// takes less.
 const RETRY_TIME: Duration = Duration::from_secs(20);
+/// For how long a tenant's late data may be healed without a pause, and the seconds of pause that
+/// follow each further second.
+const HEALING_BURST: Duration = Duration::from_secs(60);
+const HEALING_PAUSE_FACTOR: u32 = 10;
 
 pub(super) struct Context {
     pub(super) tenant: Tenant,
@@ -48,6 +55,8 @@ pub(super) struct Context {
     pub(super) outages: Mutex<Outages>,
     /// Signals that a backfill waits.
     pub(super) backfills: watch::Sender<()>,
+    /// The share of the time for the healing of late data that is not the backlog of an edge.
+    pub(super) healing_time: TimeShare,
     /// When this core became the tenant's evaluator.
     pub(super) began_at: Timestamp,
     budget: Arc<RuleBudget>,
@@ -71,17 +80,35 @@ pub(super) struct Position {
     /// The first timestamp of the rule group's latest batch of evaluations (a pass), from which on
     /// `recent` has all results. `None` if there was no pass, or if a rule has failed in it.
     pub(super) complete_from: Option<Timestamp>,
-    pub(super) corrections: mpsc::Sender<CorrectionRequest>,
+    pub(super) requests: mpsc::Sender<GroupRequest>,
 }
 
-/// A backfill's request to the task of a rule group to correct the alerts of one rule.
-pub(super) struct CorrectionRequest {
-    /// The id of the rule.
-    pub(super) rule: u64,
-    pub(super) correction: Correction,
-    /// Signals that the corrected state is saved.
+/// A request to the task of a rule group, which alone changes the rule group's state.
+pub(super) struct GroupRequest {
+    pub(super) change: GroupChange,
+    /// Signals that the changed state is saved.
     pub(super) saved: oneshot::Sender<()>,
 }
+
+/// A change to the state of a rule group. `rule` is the id of a rule.
+pub(super) enum GroupChange {
+    /// A healing has evaluated the alerting rule of this name again.
+    Alerts {
+        rule: u64,
+        name: String,
+        correction: Correction,
+    },
+    Gap(Gap),
+    /// A backfill has applied a rule of this definition of the rule group to the past.
+    Backfilled {
+        group: Arc<RuleGroup>,
+        rule: u64,
+        range: RangeInclusive<Timestamp>,
+    },
+}
+
+/// The error that a rule group has no task, because it was deleted.
+pub(super) struct GroupDeleted;
 
 impl Context {
     pub(super) fn new(resources: Arc<Resources>, role: Role) -> Self {
@@ -94,6 +121,7 @@ impl Context {
             positions: Default::default(),
             outages: Mutex::new(rules.outages(&tenant)),
             backfills: watch::Sender::default(),
+            healing_time: TimeShare::new(HEALING_BURST, HEALING_PAUSE_FACTOR),
             began_at: rules.clock.now(),
             budget: Arc::default(),
             backfill_budget: Arc::default(),
@@ -146,6 +174,19 @@ impl Context {
         for EdgeWatermark { edge, watermark, feed, .. } in edges {
             *feed = handovers.missing(*edge, *watermark, feed.clone(), Timestamp::MAX);
         }
+    }
+
+    /// Passes a change to the task of a rule group, and waits until that has saved it.
+    pub(super) async fn change_group(
+        &self,
+        group: &Key,
+        change: GroupChange,
+    ) -> Result<(), GroupDeleted> {
+        let task = self.positions.lock().get(group).map(|own| own.requests.clone());
+        let (saved, is_saved) = oneshot::channel();
+        let request = GroupRequest { change, saved };
+        task.ok_or(GroupDeleted)?.send(request).await.map_err(|_| GroupDeleted)?;
+        is_saved.await.map_err(|_| GroupDeleted)
     }
 
     /// Begins the reads of one query.

@@ -10,7 +10,6 @@ use tributary_time::{Millis, Timestamp};
 
 use super::remote_write::TargetMetrics;
 use crate::cluster::document::{Key, Kind};
-use crate::cluster::remote_write_target::RemoteWriteTarget;
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::evaluation::Lane;
 
@@ -27,6 +26,11 @@ metrics! {
         Counter "tributary_rule_evaluation_failures_total" => pub(super) failures;
         /// Timestamps that rule groups skipped, because they took longer than their interval.
         Counter "tributary_rule_group_iterations_missed_total" => pub(super) missed;
+        /// Healings that have finished, after an outage of an edge or for other late data.
+        Counter "tributary_rule_healings_total" => pub(super) healings;
+        /// Healings that could not evaluate all their rules again. `tributary ctl rule list` shows the
+        /// reasons.
+        Counter "tributary_rule_healing_failures_total" => pub(super) failed_healings;
     } and {
         pub(super) queries: Arc<BudgetMetrics>,
         pub(super) searches: Arc<BudgetMetrics>,
@@ -129,13 +133,15 @@ impl RuleMetrics {
 
     /// Removes the metrics of the tenants that have moved to other cores. Their tasks may still add
     /// some until they are cancelled, so this has to be repeated.
-    pub(super) fn retain(&self, is_own: impl Fn(&Tenant) -> bool, targets: &[RemoteWriteTarget]) {
+    pub(super) fn retain(&self, is_own: impl Fn(&Tenant) -> bool) {
         self.groups.lock().retain(|_, group| is_own(&group.scheduled.tenant));
         self.unreadable.lock().retain(|tenant, _| is_own(tenant));
         self.examinations.lock().retain(|tenant, _| is_own(tenant));
-        for target in targets.iter().filter(|target| !is_own(&target.tenant)) {
-            self.targets.lock().remove(&target.name);
-        }
+        self.targets.lock().retain(|_, target| {
+            let mut sent_until = target.sent_until.lock();
+            sent_until.retain(|tenant, _| is_own(tenant));
+            !sent_until.is_empty()
+        });
     }
 
     pub fn collect(&self, now: Timestamp) -> Vec<Metric> {

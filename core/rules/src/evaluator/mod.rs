@@ -6,7 +6,7 @@
 //!   tenant     on that core: a Role with a fencing token, a Context, and these tasks
 //!     ├─ one for each rule group, and one for each target of remote write
 //!     ├─ the search for incidents, and the thresholds of SLOs
-//!     └─ backfills, and the watch over outages and lag
+//!     └─ backfills, and the watch over late data, outages and lag
 //! Resources    what the tenants of a core share: slots, watermarks, and the Writer to Raft
 //! ```
 
@@ -18,6 +18,7 @@ mod core_reports;
 mod group_task;
 mod incidents;
 mod lagging;
+mod late_pace;
 mod lost_edges;
 pub(crate) mod metrics;
 mod notification;
@@ -106,7 +107,7 @@ async fn evaluate_own_tenants(resources: &Arc<Resources>) {
                 && context.check_pauses().is_ok()
                 && task.now_or_never().is_none()
         });
-        metrics.retain(|tenant| running.contains_key(tenant), &rules.options.remote_write);
+        metrics.retain(|tenant| running.contains_key(tenant));
         let mut new = assignment.own_tenants();
         new.retain(|(tenant, _)| !running.contains_key(tenant));
         waiting_since = (!new.is_empty()).then(|| waiting_since.unwrap_or(rules.clock.now()));

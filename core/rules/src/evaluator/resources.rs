@@ -27,6 +27,9 @@ use crate::evaluation::{OwnMemory, Permits};
 /// throttled. The first is sized for the last hours of 1,000 services, and the second for the
 /// history of a few.
 const REPLAY_BURSTS: [Duration; 2] = [Duration::from_secs(180), Duration::from_secs(60)];
+/// The seconds of pause that follow each second of that work. A read may keep two threads busy, so the
+/// work takes up to a sixtieth of a CPU.
+const REPLAY_PAUSE_FACTOR: u32 = 120;
 /// The least memory that a query may have, in bytes, however small `query.memory` is.
 const MIN_QUERY_BYTES: usize = 16 << 20;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -106,7 +109,7 @@ impl Resources {
                 ..Default::default()
             }),
             memory,
-            replays: REPLAY_BURSTS.map(TimeShare::new),
+            replays: REPLAY_BURSTS.map(|burst| TimeShare::new(burst, REPLAY_PAUSE_FACTOR)),
             permits: Arc::new(Permits::new(slots, metrics.queries.clone())),
             searches: Permits::new(slots.div_ceil(2), metrics.searches.clone()),
             loads: Budget::new(slots),

@@ -13,12 +13,13 @@ use tributary_runtime::{Share, Task, TaskFailure};
 use super::context::Context;
 use super::group_task::GroupTask;
 use super::incidents::{IncidentTask, forget_removed_tenant};
-use super::remote_write::{TargetTask, forget_removed_targets};
+use super::remote_write::{self, TargetTask, forget_removed_targets};
 use super::role::Deposed;
 use super::writer::LEASE;
 use super::{LOOK_EVERY, backfill, lagging, objectives, outages};
 use crate::cluster::document::{Key, Kind};
 use crate::cluster::pauses::Pauses;
+use crate::cluster::versions::RuleVersions;
 
 /// The number of rule groups above which their lineages are computed before they start. Otherwise
 /// their tasks could all wait for that at once, each on a thread.
@@ -110,10 +111,10 @@ impl Tasks {
                 continue;
             }
             self.start("the removal of a rule group", key.clone(), |context| async move {
-                context.role.save([(key, None)].into()).await
+                context.role.save([(RuleVersions::key(&key), None), (key, None)].into()).await
             });
         }
-        for target in rules.options.remote_write.iter().filter(|target| target.tenant == *tenant) {
+        for target in remote_write::targets_of(&context) {
             let key = Kind::Target.key(tenant, &target.name);
             self.start("the remote write to a target", key, |context| {
                 TargetTask::run(context, target.clone())
@@ -132,14 +133,14 @@ impl Tasks {
         self.start_one("the watch over lagging rule groups", lagging::watch);
         self.start_one("the watch over late edges", outages::watch_edges);
         self.start_one("the search for handovers", outages::watch_handovers);
-        self.start_one("the orders to heal outages", outages::Healer::run);
+        self.start_one("the orders to heal late data", outages::Healer::run);
         // A long backfill that an operator has ordered must not delay those for late edges.
         if *pauses == Pauses::default() {
             self.start_one("the backfill of rules", |context| {
                 backfill::run(context, Kind::Backfill)
             });
         }
-        self.start_one("the healing of outages", |context| backfill::run(context, Kind::Healing));
+        self.start_one("the healing of late data", |context| backfill::run(context, Kind::Healing));
     }
 
     /// Starts a task of which each tenant has one.

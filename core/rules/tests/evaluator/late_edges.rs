@@ -1,6 +1,7 @@
 //! The edge 1 has the service `cart`. The edge 2 has `pay` and `mail`, and is cut off for a while.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use expect_test::expect;
 use tributary_model::Tenant;
@@ -178,6 +179,22 @@ async fn failure_that_spans_two_chunks_of_the_healing_is_notified() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn failure_is_notified_although_the_evaluator_stops_between_two_of_its_chunks() {
+    let story = Story { failures: vec![("pay", 850..1100)], cut: 400..1300, ..Story::default() };
+    let mut world = story.run(1320).await;
+    while world.samples("ALERTS{alertname='Failing', alertstate='firing'}").await.is_empty() {
+        // A sleep would let the whole healing run, since that takes no time.
+        tokio::time::advance(Duration::from_millis(1)).await;
+    }
+    world.stop_evaluator().await;
+    assert!(!world.pages().contains("Failing"), "its end is not known yet");
+    world.start_evaluator();
+    world.until(1450).await;
+    let pages = world.pages();
+    assert_eq!(pages.matches("firing Failing 2024-10-04T00:16:10Z pay").count(), 1, "{pages}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_that_is_created_during_the_cut_notifies_only_of_failures_since_then() {
     let failures = vec![("pay", 500..550), ("mail", 1000..1050)];
     let story = Story {
@@ -212,8 +229,8 @@ async fn slo_alerts_read_the_healed_results_until_the_long_windows_run_again() {
     expect![[r#"
         510 firing TributarySiteCutOff warning
         934 resolved TributarySiteCutOff warning
-        954 firing ErrorBudgetBurn pay critical availability
-        954 firing ErrorBudgetBurn pay warning availability
+        953 firing ErrorBudgetBurn pay critical availability
+        953 firing ErrorBudgetBurn pay warning availability
     "#]]
     .assert_eq(&world.pages());
 }
@@ -245,7 +262,7 @@ async fn past_alert_of_an_slo_is_notified_although_another_objective_has_moved_i
     expect![[r#"
         510 firing TributarySiteCutOff warning
         1304 resolved TributarySiteCutOff warning
-        1324 firing ServiceSilent 2024-10-04T00:11:00Z pay critical
+        1323 firing ServiceSilent 2024-10-04T00:11:00Z pay critical
     "#]]
     .assert_eq(&world.pages());
 }
@@ -292,7 +309,7 @@ async fn rules_that_read_their_own_results_are_healed() {
     expect![[r#"
         [
             "1203 firing High mail",
-            "1224 firing High 2024-10-04T00:09:10Z pay",
+            "1223 firing High 2024-10-04T00:09:10Z pay",
             "1303 resolved High mail",
         ]
     "#]]

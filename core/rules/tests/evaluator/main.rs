@@ -4,6 +4,7 @@ mod budgets;
 mod dead_edges;
 mod incidents;
 mod lagging;
+mod late_data;
 mod late_edges;
 mod own_alerts;
 mod pauses;
@@ -412,7 +413,9 @@ async fn default_latency_objectives_alert_only_with_a_threshold_which_every_serv
     assert_eq!(world.notified(), []);
     world.until(70).await;
     let notified = world.notified();
-    assert!(notified.len() == 1 && notified[0].2.contains("cart is using up"), "{notified:?}");
+    // The spans were late, so the long windows are healed, and both severities fire.
+    let is_of_cart = |(.., annotations): &(_, _, String)| annotations.contains("cart is using up");
+    assert!(notified.len() == 2 && notified.iter().all(is_of_cart), "{notified:?}");
     let objectives = world.core.rules.objectives(&tenant).unwrap();
     let naming = Naming::default();
     let (budgets, _) =

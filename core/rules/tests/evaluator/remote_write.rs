@@ -1,7 +1,7 @@
 //! Remote write to a server that is as strict as Prometheus, while it and the evaluator fail.
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tributary_access::{Access, Limits};
 use tributary_edge::remote_write::{Decoder, SeriesChecks, WriteMessage, decompress};
-use tributary_model::{Point, SeriesId, Tenant};
+use tributary_model::{Labels, Point, SeriesId, Tenant};
 use tributary_prometheus::Version;
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
@@ -21,7 +21,7 @@ use tributary_rules::{Options, RemoteWriteClient, RemoteWriteTarget};
 use tributary_runtime::{Cause, Outcome};
 use tributary_time::Millis;
 
-use crate::world::{START, Spans, World, at_second};
+use crate::world::{START, Spans, World, at_second, seconds};
 
 const SELECTOR: &str =
     r#"{__name__=~"llm_traces_span_metrics_(calls_total|latency_bucket)|recorded"}"#;
@@ -36,12 +36,16 @@ struct Server {
     /// With it, the server takes samples in any order. Otherwise one that it has makes it reject
     /// the whole request.
     is_lenient: bool,
+    /// Whether it responds to a sample that is out of order as to a fault of its own.
+    blames_itself: bool,
     is_down: Mutex<bool>,
+    tenants: Mutex<BTreeSet<Tenant>>,
 }
 
 #[async_trait]
 impl RemoteWriteClient for Server {
-    async fn send(&self, body: Bytes, _samples: u64) -> Outcome {
+    async fn send(&self, tenant: &Tenant, body: Bytes, _samples: u64) -> Outcome {
+        self.tenants.lock().insert(tenant.clone());
         tokio::time::sleep(Duration::from_millis(5)).await;
         if *self.is_down.lock() {
             return Outcome::unavailable(Cause::Connection, "it is down");
@@ -63,6 +67,9 @@ impl RemoteWriteClient for Server {
         let mut requests = self.requests.lock();
         let last = |id| samples.get(&id).and_then(|points| points.last()).map(|point| point.0);
         if !self.is_lenient && request.rows().any(|row| last(row.id) >= Some(row.points[0].0)) {
+            if self.blames_itself {
+                return Outcome::unavailable(Cause::Busy, "internal error");
+            }
             return Outcome::Rejected { reason: "out of order sample".into() };
         }
         for row in request.rows() {
@@ -71,7 +78,7 @@ impl RemoteWriteClient for Server {
             tributary_model::keep_first_values(points);
         }
         *requests += 1;
-        if !self.is_lenient && requests.is_multiple_of(7) {
+        if !self.is_lenient && !self.blames_itself && requests.is_multiple_of(7) {
             Outcome::unavailable(Cause::Connection, "the answer is lost")
         } else {
             Outcome::accepted()
@@ -82,7 +89,7 @@ impl RemoteWriteClient for Server {
 fn target(name: String, server: &Arc<Server>, resend: Duration) -> RemoteWriteTarget {
     RemoteWriteTarget {
         name,
-        tenant: Tenant::default(),
+        tenant: Some(Tenant::default()),
         selectors: vec![parse_selector(SELECTOR).unwrap()],
         version: Version::Two,
         delay: Duration::from_secs(20),
@@ -197,4 +204,78 @@ async fn the_reads_of_a_tenants_targets_share_half_of_the_four_slots() {
         2 + 1 + 1,
         "its rule and its incidents have a slot each"
     );
+}
+
+/// The edge 2 has the samples of `up`, and spans. It is cut off for twice as long as the target waits.
+async fn with_a_long_outage(server: &Arc<Server>) -> World {
+    let mut target = target("other".into(), server, Duration::ZERO);
+    target.selectors.push(parse_selector("up").unwrap());
+    target.tenant = None;
+    let options = Options { remote_write: vec![target], ..Options::default() };
+    let mut world = World::with_options(RULES, options).await;
+    for end_s in (10..=1000).step_by(10) {
+        deliver(&mut world, end_s, end_s).await;
+        if !(200..800).contains(&end_s) {
+            let due = (if end_s == 800 { 200 } else { end_s }..=end_s).step_by(10);
+            let spans = |end_s| Spans { service: "far", end_s, fast: 1, slow: 0, failed: 0 };
+            world.deliver(2, due.clone().map(spans), end_s - 10).await;
+            world.deliver_samples(2, "up", due.map(|time_s| (time_s, 1.0)), end_s).await;
+        }
+        if end_s == 810 {
+            world.stop_evaluator().await;
+            world.start_evaluator();
+        }
+    }
+    world
+}
+
+fn times_of_up(server: &Server) -> Vec<i64> {
+    let id = SeriesId::from_labels(&Tenant::default(), &Labels::from_pairs([("__name__", "up")]));
+    server.samples.lock()[&id].iter().map(|(time, _)| seconds(*time)).collect()
+}
+
+/// The value of the target's metric whose name has this part.
+fn metric(world: &World, part: &str) -> i64 {
+    world.counter(&format!("tributary_remote_write_out_{part}_samples_total"))
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_stored_samples_follow_but_neither_counters_of_spans_nor_healed_results() {
+    let server = Arc::new(Server { is_lenient: true, ..Server::default() });
+    let world = with_a_long_outage(&server).await;
+    assert_eq!(times_of_up(&server)[..90], (10..=900).step_by(10).collect::<Vec<_>>());
+    // That is the one series for the five minutes that were sent without the edge.
+    assert!((28..=32).contains(&metric(&world, "late")), "{}", metric(&world, "late"));
+    assert_eq!(*server.tenants.lock(), [Tenant::default()].into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn target_that_takes_no_late_samples_causes_no_alert_and_gets_the_present() {
+    let server = Arc::new(Server::default());
+    let world = with_a_long_outage(&server).await;
+    assert!(times_of_up(&server).contains(&900));
+    assert!(metric(&world, "late_rejected") > 0);
+    assert_eq!([metric(&world, "rejected"), metric(&world, "unconfirmed")], [0; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn target_that_responds_to_late_samples_with_status_500_still_gets_the_present() {
+    let server = Arc::new(Server { blames_itself: true, ..Server::default() });
+    let _world = with_a_long_outage(&server).await;
+    assert!(times_of_up(&server).contains(&900));
+}
+
+#[tokio::test(start_paused = true)]
+async fn results_that_paused_rules_catch_up_on_follow() {
+    let server = Arc::new(Server { is_lenient: true, ..Server::default() });
+    let mut world = world_with(&server, Duration::ZERO).await;
+    for end_s in (10..=700).step_by(10) {
+        deliver(&mut world, end_s, end_s).await;
+        match end_s {
+            100 => drop(world.core.rules.pause(&Tenant::default(), false).await.unwrap()),
+            500 => drop(world.core.rules.resume(&Tenant::default()).await.unwrap()),
+            _ => {}
+        }
+    }
+    assert_all_is_sent(&world, &server, 600).await;
 }

@@ -68,6 +68,50 @@ async fn alert_on_low_traffic_goes_on_until_its_service_is_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn alert_that_any_service_can_cause_goes_on_while_one_is_silent() {
+    let mut world = start(&format!(
+        "{{ alert: Min, expr: 'min(requests) == 0' }},
+         {{ alert: Count, expr: 'count(requests == 0) > 0' }},
+         {{ alert: Sum, expr: 'sum(requests) < 0.07 and on () {ELAPSED} > 300 < 4200' }},
+         {{ alert: Versions, expr: 'count(rate({CALLS}{{service_name=\"pay\"}}[2m]) == 0)' }}"
+    ))
+    .await;
+    deliver(&mut world, STOP_S..4400, false).await;
+    deliver(&mut world, 4400..4600, true).await;
+    expect![[r#"
+        443 firing Count
+        443 firing Min
+        443 firing Sum
+        443 firing Versions
+        4043 resolved Versions
+        4223 resolved Sum
+        4523 resolved Count
+        4523 resolved Min
+    "#]]
+    .assert_eq(&world.pages());
+}
+
+#[tokio::test(start_paused = true)]
+async fn alert_on_the_results_of_hundreds_of_rules_goes_on() {
+    let recording = |service: &str| {
+        let rate = format!("sum(rate({CALLS}{{service_name=\"{service}\"}}[2m]))");
+        format!("{{ record: each, expr: '{rate}', labels: {{ team: {service} }} }}")
+    };
+    let others: Vec<_> = (0..1000).map(|number| recording(&format!("other-{number}"))).collect();
+    let own = format!("{}, {{ alert: A, expr: 'each == 0' }}", recording("cart"));
+    // The other rules run only once.
+    let groups = format!(
+        "{{ name: a, interval: 1d, rules: [{}] }}, {{ name: b, interval: 1m, rules: [{own}] }}",
+        others.join(", ")
+    );
+    let mut world = World::with(&groups).await;
+    world.report_feed(1, &["cart", "pay"]).await;
+    deliver(&mut world, 0..STOP_S, true).await;
+    deliver(&mut world, STOP_S..4200, false).await;
+    assert_eq!(world.pages(), "443 firing A cart\n");
+}
+
+#[tokio::test(start_paused = true)]
 async fn other_conditions_of_the_alert_still_end_it() {
     let sum = |offset| format!("sum(rate({CALLS}{{service_name=\"cart\"}}[2m] {offset}))");
     let mut world = start(&format!(

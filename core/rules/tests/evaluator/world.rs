@@ -15,15 +15,17 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tributary_control::source_changes;
 use tributary_core::testing::join_edge;
 use tributary_core::{Core, CoreHandle, Environment};
 use tributary_disk::memory::MemoryDisk;
+use tributary_edge::{Sample, SampleDelivery};
 use tributary_metadata::MetadataCommand;
 use tributary_model::{
-    DeltaSet, Feed, FeedKind, Group, GroupContent, Labels, Layout, SpanKind, StatusCode, Tenant,
-    WindowEnd, rfc3339,
+    DeltaSet, Feed, FeedKind, Group, GroupContent, Labels, Layout, MAX_AHEAD, METRIC_NAME,
+    SpanKind, StatusCode, Tenant, WindowEnd, rfc3339,
 };
-use tributary_proto::link::Levels;
+use tributary_proto::link::{Levels, SourceReport, SourceReports};
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
@@ -34,7 +36,8 @@ use tributary_rules::{
     AlertmanagerClient, AlertmanagerTarget, Author, FileChange, GroupStatus, Options,
 };
 use tributary_runtime::testing::TokioClock;
-use tributary_runtime::{Cause, Clock, Crash, Outcome, Shutdown};
+use tributary_runtime::{Cause, Clock, Crash, MetricValue, Outcome, Shutdown};
+use tributary_store::{DeleteId, DeleteRequest, TimeRange};
 use tributary_time::{Millis, Timestamp};
 
 /// A midnight. Times in the tests are seconds after it.
@@ -226,14 +229,27 @@ impl World {
     /// Stores the feed that an edge with these services of the default tenant would report.
     pub(crate) async fn report_feed(&mut self, edge: u8, services: &[&str]) {
         self.join(edge).await;
-        let mut feed = Feed::default();
-        feed.max_lag = Some(Millis::from_secs(13));
-        for service in services {
-            feed.add(&Tenant::default(), FeedKind::Spans, &[(Feed::SERVICE, service)]);
-        }
+        let feed = feed_with(services);
         let put =
             MetadataCommand::PutFeed { id: EdgeId([edge; 16]).to_string(), feed: feed.into() };
         self.core.cluster.change(put).await.expect("it is never refused");
+    }
+
+    /// Stores what an edge would report whose Kafka source has these services, and is complete only up
+    /// to `held_s`.
+    pub(crate) async fn report_source(&self, edge: u8, services: &[&str], held_s: Option<i64>) {
+        let sources = vec![SourceReport {
+            tenant: Tenant::default().to_string(),
+            held_ms: held_s.map(|held_s| at_second(held_s).as_ms()),
+            feed: Some(feed_with(services).encode().into()),
+            replaces_feed: false,
+        }];
+        let cluster = &self.core.cluster;
+        let changes =
+            source_changes(&cluster.metadata(), EdgeId([edge; 16]), &SourceReports { sources });
+        for change in changes.expect("valid") {
+            cluster.change(change).await.expect("it is never refused");
+        }
     }
 
     async fn join(&mut self, edge: u8) {
@@ -282,8 +298,60 @@ impl World {
                 }
             }
         }
+        self.propose(edge, set.with_aggregates(), watermark_s).await;
+    }
+
+    /// Delivers samples of the series with this name through an edge, and its watermark.
+    pub(crate) async fn deliver_samples(
+        &mut self,
+        edge: u8,
+        metric: &str,
+        samples: impl IntoIterator<Item = (i64, f64)>,
+        watermark_s: i64,
+    ) {
+        let tenant = Tenant::default();
+        let mut set = DeltaSet::default();
+        for (time_s, value) in samples {
+            let labels = Labels::from_pairs([(METRIC_NAME, metric)]);
+            set.tenant(&tenant).sample(&tenant, labels, at_second(time_s), value);
+        }
+        self.propose(edge, set, watermark_s).await;
+    }
+
+    /// Writes samples of the series with this name to the core's built-in edge.
+    pub(crate) async fn import_samples(
+        &self,
+        metric: &str,
+        samples: impl IntoIterator<Item = (i64, f64)>,
+    ) {
+        let labels = Labels::from_pairs([(METRIC_NAME, metric)]);
+        let samples = samples.into_iter().map(|(time_s, value)| Sample {
+            labels: labels.clone(),
+            time: at_second(time_s),
+            value,
+        });
+        let tenant = Tenant::default();
+        let written =
+            self.core.edge.ingest_samples(&tenant, samples.collect(), SampleDelivery::Soon);
+        written.await.expect("the edge takes them");
+    }
+
+    /// Deletes the stored series that match, as `delete_series` does without a range.
+    pub(crate) async fn delete(&self, selector: &str) {
+        let now = self.clock.now();
+        let request = DeleteRequest {
+            id: DeleteId(now.as_ms() as u128),
+            tenant: Tenant::default(),
+            groups: None,
+            naming: Default::default(),
+            series: parse_selector(selector).expect("valid"),
+            range: TimeRange { from: Timestamp::MIN, to: now + MAX_AHEAD },
+        };
+        self.core.cluster.store().delete(request).await.expect("it is accepted");
+    }
+
+    async fn propose(&mut self, edge: u8, set: DeltaSet, watermark_s: i64) {
         self.join(edge).await;
-        let set = set.with_aggregates();
         let seq = self.last_seqs.entry(edge).or_default();
         *seq = seq.next();
         let batch = DeltaBatch {
@@ -322,6 +390,15 @@ impl World {
         assert!(found.len() <= 1, "{found:?}");
         let points = found.iter().flat_map(|series| series.times.iter().zip(&series.values));
         points.map(|(time, value)| (seconds(*time), (!value.is_nan()).then_some(*value))).collect()
+    }
+
+    /// The value of one of the evaluator's own counters.
+    pub(crate) fn counter(&self, name: &str) -> i64 {
+        let metrics = self.core.rule_metrics.collect(self.clock.now());
+        match metrics.iter().find(|metric| metric.name == name).map(|metric| &metric.value) {
+            Some(MetricValue::Counter(value)) => *value as i64,
+            other => panic!("{name} is {other:?}"),
+        }
     }
 
     pub(crate) fn group(&self, name: &str) -> GroupStatus {
@@ -380,6 +457,15 @@ impl World {
         }
         values
     }
+}
+
+fn feed_with(services: &[&str]) -> Feed {
+    let mut feed = Feed::default();
+    feed.max_lag = Some(Millis::from_secs(13));
+    for service in services {
+        feed.add(&Tenant::default(), FeedKind::Spans, &[(Feed::SERVICE, service)]);
+    }
+    feed
 }
 
 async fn start_core(

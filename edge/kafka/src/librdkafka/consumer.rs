@@ -16,6 +16,7 @@ use rdkafka::error::{KafkaError as NativeError, RDKafkaErrorCode as Code};
 use rdkafka::statistics::{Broker, Partition};
 use rdkafka::{ClientContext, Message, Offset, Statistics, TopicPartitionList};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use tracing::debug;
 use tributary_runtime::off_runtime;
 use tributary_time::Timestamp;
@@ -25,6 +26,7 @@ use super::errors::{is_fatal, report};
 use crate::consumer::{KafkaConsumer, KafkaMessage, Received};
 use crate::error::KafkaError;
 use crate::options::Properties;
+use crate::progress::{Backlog, PartitionOffsets};
 use crate::source_status::SourceStatus;
 
 /// The placeholder that librdkafka logs as a topic's id while it does not know that id.
@@ -164,6 +166,8 @@ impl ClientContext for StatusReporter {
         if is_working(&statistics, &read) {
             status.record_working();
             status.last_error.record_connected();
+            let responded_at = Instant::now() - longest_silence(&statistics, &read);
+            status.record_backlog(responded_at, backlog(&statistics));
         }
     }
 }
@@ -192,6 +196,27 @@ fn is_working(statistics: &Statistics, read: &[&Partition]) -> bool {
     group.is_some_and(|group| group.state == "up" && group.join_state == "steady")
         && connected().any(responds)
         && read.iter().all(is_fetched)
+}
+
+/// The longest time for which the leader of a partition without fetched messages has not responded.
+fn longest_silence(statistics: &Statistics, read: &[&Partition]) -> Duration {
+    let is_asked = |broker: &&Broker| {
+        read.iter().any(|partition| partition.broker == broker.nodeid && partition.fetchq_cnt == 0)
+    };
+    let silences = statistics.brokers.values().filter(is_asked).map(|broker| broker.rxidle);
+    Duration::from_micros(silences.max().unwrap_or(0).max(0) as u64).min(MAX_SILENCE)
+}
+
+fn backlog(statistics: &Statistics) -> Backlog {
+    let mut backlog = Backlog::new();
+    for (name, topic) in &statistics.topics {
+        for partition in topic.partitions.values().filter(|own| own.desired && lag(own) > 0) {
+            let counted = partition.stored_offset.max(partition.committed_offset);
+            let offsets = PartitionOffsets { counted, end: partition.ls_offset };
+            backlog.insert((name.clone(), partition.partition), offsets);
+        }
+    }
+    backlog
 }
 
 /// Parses the log line "Topic spans changed id from A to B" into the topic, its old id and its new

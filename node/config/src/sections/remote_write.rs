@@ -14,7 +14,7 @@ server_section! {
     pub struct RemoteWrite with timeout Duration::seconds(30) => {
         /// The whole URL, with `http://` or `https://`.
         pub url: String = String::new(),
-        /// The tenant whose series are sent.
+        /// The tenant whose series are sent, or `*` for all.
         pub tenant: String = Tenant::default().to_string(),
         /// A series is sent if any of these selectors matches it.
         #[serde(rename = "match")]
@@ -37,11 +37,27 @@ impl ToYaml for BTreeMap<String, RemoteWrite> {
 }
 
 impl RemoteWrite {
+    /// The tenant whose series are sent. `None` if those of all are.
+    pub fn only_tenant(&self) -> Option<&str> {
+        (self.tenant != "*").then_some(&self.tenant)
+    }
+
     pub(crate) fn check(&self, checks: &mut Checks) {
         check_url("url", &self.url, &self.tls, checks);
         check_settings(&self.endpoint_settings(), checks);
-        if Tenant::new(&self.tenant).is_err() {
-            checks.invalid("tenant", quoted(&self.tenant), "the name of a tenant");
+        if self.only_tenant().is_some_and(|tenant| Tenant::new(tenant).is_err()) {
+            checks.invalid("tenant", quoted(&self.tenant), r#"the name of a tenant, or "*""#);
+        }
+        let mut texts =
+            self.headers.values().chain(self.basic_auth.iter().map(|basic| &basic.username));
+        if self.only_tenant().is_none() && !texts.any(|text| text.contains(Tenant::PLACEHOLDER)) {
+            let accepted = r#"one tenant, unless a header tells them apart, as headers: {X-Scope-OrgID: "${tenant}"} does"#;
+            checks.invalid("tenant", quoted(&self.tenant), accepted);
+        }
+        if self.url.contains(Tenant::PLACEHOLDER) {
+            let accepted =
+                "a URL without ${tenant}, which is replaced only in headers and in the user name";
+            checks.invalid("url", quoted(&self.url), accepted);
         }
         checks.count("match", self.selectors.len(), 1..=100);
         for selector in &self.selectors {

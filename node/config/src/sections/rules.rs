@@ -23,6 +23,9 @@ section! {
         pub external_labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Whether the alerts about the cluster itself are evaluated.
         pub builtin_alerts: bool = true,
+        /// How far back the rules are evaluated again for data that arrives late. Older periods are
+        /// listed as gaps. The backlog of an edge that was cut off is always healed in full.
+        pub max_healing_age: Duration = Duration::minutes(24 * 60),
     }
 }
 

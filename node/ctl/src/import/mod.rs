@@ -73,7 +73,7 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
     }
     let mut progress = open_progress(&args)?;
     let mut source = Source::new(&args)?;
-    let target = Target::new(&args)?;
+    let target = Target::new(&args, progress.to)?;
     let mut metrics = source.metric_names(progress.from, progress.to).await?;
     let metric_count = metrics.len();
     metrics.retain(|metric| *metric >= progress.metric);

@@ -4,10 +4,12 @@ use anyhow::{Result, bail};
 use bytes::Bytes;
 use http::StatusCode;
 use tributary_http_client::Request;
+use tributary_model::rfc3339;
 use tributary_prometheus::{
     IMPORT_HEADER, SeriesPoints, Version, divide_into_requests, encode_write_request,
     written_samples,
 };
+use tributary_time::Timestamp;
 
 use super::ImportArgs;
 use crate::http_api::Server;
@@ -25,8 +27,9 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub(super) fn new(args: &ImportArgs) -> Result<Self> {
-        let server = Server::core(&args.core, &[(IMPORT_HEADER, "1")])?;
+    /// `until` is the end of the imported range.
+    pub(super) fn new(args: &ImportArgs, until: Timestamp) -> Result<Self> {
+        let server = Server::core(&args.core, &[(IMPORT_HEADER, &rfc3339::format(until))])?;
         Ok(Target { server, skips_rejected: args.skip_rejected })
     }
 

@@ -28,6 +28,7 @@ use tributary_raft::{ChangeError, Cluster};
 use tributary_store::DeleteRequest;
 use tributary_time::{Millis, Timestamp};
 
+use super::sources::source_changes;
 use crate::control::Control;
 use crate::edges::accounts::EdgeAccount;
 use crate::edges::redirects::Redirects;
@@ -213,6 +214,7 @@ impl<'a> EdgeService<'a> {
             link,
             feed,
             replaces_feed,
+            sources,
         } = hello;
         let edge_time = now_ms.map(Timestamp::from_ms);
         let clock_offset = edge_time.map(|time| time.saturating_since(self.cluster.now()));
@@ -238,6 +240,12 @@ impl<'a> EdgeService<'a> {
             && membership.level >= Levels::FEEDS
         {
             self.put_feed(id, &feed, replaces_feed).await?;
+        }
+        if let Some(sources) = sources {
+            let changes = source_changes(&self.cluster.metadata(), id, &sources);
+            for change in changes.map_err(unreadable)? {
+                self.change(change).await?;
+            }
         }
         tenants.retain(|tenant, _| self.has_tenant(tenant));
         sampled_requests.retain(|sample| self.has_tenant(&sample.tenant));

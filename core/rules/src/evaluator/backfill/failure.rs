@@ -5,6 +5,7 @@ use tributary_query::Error as QueryError;
 use tributary_query::source::SourceError;
 
 use crate::evaluation::EvaluationError;
+use crate::evaluator::context::GroupDeleted;
 use crate::evaluator::role::{Deposed, WriteError};
 
 #[derive(Debug, Error)]
@@ -48,6 +49,12 @@ impl Failure {
 impl From<Deposed> for Failure {
     fn from(_: Deposed) -> Self {
         Failure::Deposed
+    }
+}
+
+impl From<GroupDeleted> for Failure {
+    fn from(_: GroupDeleted) -> Self {
+        Failure::GroupDeleted
     }
 }
 

@@ -7,35 +7,38 @@
 
 mod cycle;
 mod failure;
+mod history;
 mod replay;
 mod rule_fill;
 mod samples;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
-use tracing::info;
+use tracing::{debug, info};
 use tributary_metadata::MetadataCommand;
-use tributary_model::Tenant;
+use tributary_model::{Tenant, rfc3339};
+use tributary_proto::link::Levels;
 use tributary_query::Steps;
 use tributary_runtime::Share;
 use tributary_time::{Millis, Timestamp};
 
 use self::failure::Failure;
-use self::rule_fill::RuleFill;
-use super::context::Context;
+use self::history::{Histories, RuleHistory, RuleVersion};
+use self::rule_fill::{Draft, Purpose, RuleFill};
+use super::context::{Context, GroupChange};
 use super::group_task::REPLICATION_TIME;
 use super::outages;
 use super::resources::{POLL_INTERVAL, Resources};
 use super::role::Deposed;
 use crate::cluster::backfill::Backfill;
-use crate::cluster::dependencies;
-use crate::cluster::document::{Kind, pack, unpack};
+use crate::cluster::dependencies::{self, Unit};
+use crate::cluster::document::{Key, Kind, pack, unpack};
+use crate::cluster::pauses::Pauses;
 use crate::cluster::scheduled_group::ScheduledGroup;
-use crate::definition::Rule;
 use crate::evaluation::Points;
 
 /// The number of timestamps in the first chunk. Chunks grow while they are small and quick.
@@ -57,26 +60,32 @@ const CYCLE_ROUNDS: u32 = 10;
 const LISTED: Millis = Millis::from_days(7);
 /// The largest number of errors that a backfill keeps.
 const MAX_ERRORS: usize = 20;
+/// The largest number of unsent alerts that a healing saves.
+const MAX_UNSENT: usize = 4096;
+/// The name in the key under which the healings that have failed stay listed, as one.
+const FAILED: &str = "failed";
 
 /// Carries out a tenant's backfills of one kind, one after the other: those that operators order, or
-/// those that heal outages.
+/// those that heal late data.
 pub(super) async fn run(context: Arc<Context>, kind: Kind) -> Result<(), Deposed> {
     let context = &*context;
     context.role.fence_shards().await?;
     let mut ordered = context.backfills.subscribe();
     loop {
-        let Some(order) = next_order(context, kind) else {
+        let Some((key, order)) = next_order(context, kind) else {
             let _ = ordered.changed().await;
             continue;
         };
         let tenant = context.tenant.clone();
         if order.is_finished {
-            context.role.save([(order.key(&tenant), None)].into()).await?;
+            context.role.save([(key, None)].into()).await?;
         } else {
             // The order may have reached this core before the rule file that it names. A barrier is
             // never refused.
             let _ = context.rules.cluster.change_eventually(MetadataCommand::Barrier).await;
-            Box::pin(BackfillTask { context, tenant, order, saved: Instant::now() }.run()).await?;
+            let histories = Histories::new(&context.rules);
+            let task = BackfillTask { context, tenant, order, histories, saved: Instant::now() };
+            Box::pin(task.run()).await?;
         }
     }
 }
@@ -86,139 +95,231 @@ pub(super) fn has_work(context: &Context) -> bool {
     [Kind::Backfill, Kind::Healing].into_iter().any(|kind| next_order(context, kind).is_some())
 }
 
-fn next_order(context: &Context, kind: Kind) -> Option<Backfill> {
+fn next_order(context: &Context, kind: Kind) -> Option<(Key, Backfill)> {
     let book = context.rules.cluster.rule_states();
-    let orders = kind.for_tenant(&book.states, &context.tenant);
-    let orders = orders.filter_map(|order| unpack::<Backfill>(order).ok());
+    let orders = kind.named(&book.states, &context.tenant);
+    let orders = orders.filter_map(|(name, order)| Some((name, unpack::<Backfill>(order).ok()?)));
     let due =
-        orders.filter(|order| !order.is_finished || order.ordered_at < context.now() - LISTED);
-    due.min_by_key(|order| order.ordered_at)
+        orders.filter(|(_, order)| !order.is_finished || order.ordered_at < context.now() - LISTED);
+    let (name, order) = due.min_by_key(|(_, order)| order.ordered_at)?;
+    Some((kind.key(&context.tenant, name), order))
 }
 
-/// When the backfill has last changed the samples of a unit, or the name of its rule if it has failed.
-type Outcome<'a> = Result<Option<Instant>, &'a str>;
+/// What a backfill has done for a unit of rules.
+#[derive(Clone, Copy)]
+enum Outcome<'a> {
+    /// The late data does not reach its rules.
+    Unaffected,
+    /// It is filled in. The time is that at which its samples were last changed.
+    Filled(Option<Instant>),
+    /// The rule of this name has failed.
+    Failed(&'a str),
+}
 
 struct BackfillTask<'a> {
     context: &'a Context,
     tenant: Tenant,
     order: Backfill,
+    histories: Histories<'a>,
     /// When the progress was last saved.
     saved: Instant,
 }
 
+/// The rules that a backfill may have to compute.
+struct Candidates<'a> {
+    rules: &'a [RuleVersion],
+    /// All rules of the tenant, by their names.
+    by_name: BTreeMap<&'a str, Vec<&'a RuleVersion>>,
+    units: Vec<Unit>,
+}
+
 impl BackfillTask<'_> {
     async fn run(mut self) -> Result<(), Deposed> {
-        let context = self.context;
-        let loaded = context.rules.rules_of(&self.tenant);
-        let groups = loaded.in_order_of_inputs();
-        let mut rules = Vec::<(&ScheduledGroup, &Rule)>::new();
-        for scheduled in &groups {
-            for rule in self.rules_of(scheduled) {
-                rules.push((scheduled, rule));
-            }
+        let all = self.all_rules();
+        let mut rules = all.clone();
+        if !self.order.heals() {
+            rules.retain(|version| self.order.filter.matches(&version.scheduled, version.rule()));
         }
-        let mut by_name = BTreeMap::<&str, Vec<&Rule>>::new();
-        for rule in groups.iter().flat_map(|group| &group.group.rules) {
-            by_name.entry(&rule.name).or_default().push(rule);
+        let mut by_name = BTreeMap::<&str, Vec<_>>::new();
+        for version in &all {
+            by_name.entry(&version.rule().name).or_default().push(version);
         }
-        let units = dependencies::units(&rules);
-        let mut outcomes = Vec::<Outcome<'_>>::new();
-        for (number, unit) in units.iter().enumerate() {
-            let members = unit.rules.iter().map(|index| rules[*index]);
-            let ids: Vec<_> = members.clone().map(|(group, rule)| group.id_of(rule)).collect();
-            if ids.iter().all(|id| self.order.done.contains(id)) {
-                outcomes.push(Ok(Some(self.saved)));
+        let places: Vec<_> = rules.iter().map(|own| (&*own.scheduled, own.rule())).collect();
+        let candidates = Candidates { rules: &rules, by_name, units: dependencies::units(&places) };
+        let mut outcomes = Vec::new();
+        for number in 0..candidates.units.len() {
+            outcomes.push(self.run_unit(&candidates, number, &outcomes).await?);
+        }
+        self.finish().await
+    }
+
+    /// The rules of the tenant. For a healing, these include those that were deleted in its period.
+    fn all_rules(&mut self) -> Vec<RuleVersion> {
+        let loaded = self.context.rules.rules_of(&self.tenant);
+        let mut rules = Vec::new();
+        for scheduled in loaded.in_order_of_inputs() {
+            let indexes = 0..scheduled.group.rules.len();
+            rules.extend(indexes.map(|index| RuleVersion { scheduled: scheduled.clone(), index }));
+            if !self.order.heals() {
                 continue;
             }
-            let mut fills = Vec::new();
-            for (scheduled, rule) in members.clone() {
-                let namesakes = &by_name[&*rule.name];
-                fills.push(RuleFill::new(context, scheduled, rule, namesakes, self.order.heals()));
-            }
-            let inputs: Result<Vec<_>, _> = unit.inputs.iter().map(|at| outcomes[*at]).collect();
-            let filled = match inputs {
-                Err(input) => Err(Failure::InputFailed(input.into())),
-                Ok(written_at) => {
-                    await_replication(context, written_at.into_iter().flatten()).await;
-                    self.fill(&mut fills, unit.is_cycle, number, units.len()).await
-                }
-            };
-            outcomes.push(match filled {
-                Ok(()) => {
-                    self.order.done.extend(ids);
-                    Ok(fills.iter().filter_map(|fill| fill.written_at).max())
-                }
-                Err(Failure::Deposed) => return Err(Deposed),
-                Err(error) => {
-                    for (_, rule) in members {
-                        self.add_error(rule, &error);
-                    }
-                    Err(&fills[0].rule.name)
-                }
-            });
-            for RuleFill { rule, oversized, .. } in fills {
-                if let Some(error) = oversized.into_error() {
-                    self.add_error(rule, &error);
-                }
+            rules.extend(self.histories.removed(scheduled, self.order.from));
+            let dropped_before = self.histories.versions(scheduled).dropped_before;
+            if let Some(time) = dropped_before.filter(|time| *time > self.order.from) {
+                let time = rfc3339::format(time);
+                let reason = format!("it was edited too often to know its rules before {time}");
+                self.add_error(&scheduled.group.name, &reason);
             }
         }
-        self.order.is_finished = true;
-        self.order.permille = 1000;
-        info!(tenant = %self.tenant, rules = rules.len(), errors = ?self.order.errors, "a backfill has finished");
-        self.save().await
+        rules
     }
 
-    /// The rules of a rule group that the backfill computes.
-    fn rules_of<'a>(&self, scheduled: &'a ScheduledGroup) -> Vec<&'a Rule> {
-        if !self.order.heals() {
-            return self.order.filter.rules(scheduled).collect();
+    /// Fills in the unit with the index `number`. `outcomes` has those of the earlier units.
+    async fn run_unit<'a>(
+        &mut self,
+        candidates: &Candidates<'a>,
+        number: usize,
+        outcomes: &[Outcome<'a>],
+    ) -> Result<Outcome<'a>, Deposed> {
+        let unit = &candidates.units[number];
+        let members: Vec<_> = unit.rules.iter().map(|index| &candidates.rules[*index]).collect();
+        if members.iter().all(|member| self.order.done.contains(&member.id())) {
+            return Ok(Outcome::Filled(Some(self.saved)));
         }
-        let edges = outages::as_watermarks(self.context, &self.order.outages);
-        let is_fed = |rule: &&Rule| {
-            edges.iter().any(|edge| outages::feeds(self.context, edge, scheduled, rule))
+        let mut is_affected = members.iter().any(|member| self.is_affected(member));
+        let mut written_at = Vec::new();
+        let mut failed_input = None;
+        for input in &unit.inputs {
+            match outcomes[*input] {
+                Outcome::Unaffected => continue,
+                Outcome::Filled(time) => written_at.extend(time),
+                Outcome::Failed(name) => failed_input = failed_input.or(Some(name)),
+            }
+            is_affected = true;
+        }
+        if !is_affected {
+            return Ok(Outcome::Unaffected);
+        }
+        let filled = match failed_input {
+            Some(input) => Err(Failure::InputFailed(input.into())),
+            None => {
+                await_replication(self.context, written_at).await;
+                self.fill_unit(candidates, number, &members).await
+            }
         };
-        scheduled.group.rules.iter().filter(is_fed).collect()
+        match filled {
+            Ok(written_at) => {
+                self.order.done.extend(members.iter().map(|member| member.id()));
+                Ok(Outcome::Filled(written_at))
+            }
+            Err(Failure::Deposed) => Err(Deposed),
+            Err(Failure::GroupDeleted) if self.order.heals() => Ok(Outcome::Unaffected),
+            Err(error) => {
+                for member in &members {
+                    self.add_error(&member.rule().name, &error);
+                }
+                Ok(Outcome::Failed(&members[0].rule().name))
+            }
+        }
     }
 
-    /// Fills in the rules of one unit, which has the index `number` among the `unit_count` units of
-    /// the backfill.
+    /// Whether the backfill has to compute a rule even if it computes none of its inputs.
+    fn is_affected(&mut self, version: &RuleVersion) -> bool {
+        let RuleVersion { scheduled, index } = version;
+        let Backfill { outages, late_inputs, from, .. } = &self.order;
+        let edges = outages::as_watermarks(self.context, outages);
+        !self.order.heals()
+            || late_inputs.is_some_and(|inputs| inputs.affect(scheduled, *index))
+            || edges
+                .iter()
+                .any(|edge| outages::feeds(self.context, edge, scheduled, version.rule()))
+            || self.histories.is_edited(version, *from)
+    }
+
+    /// Fills in the rules of one unit, and returns when it has last changed their samples.
+    async fn fill_unit(
+        &mut self,
+        candidates: &Candidates<'_>,
+        number: usize,
+        members: &[&RuleVersion],
+    ) -> Result<Option<Instant>, Failure> {
+        let context = self.context;
+        let groups: Vec<_> = members.iter().map(|member| &*member.scheduled).collect();
+        let last = self.await_last_time(&groups).await?;
+        // The versions are saved up to that time now.
+        let history = |member: &&RuleVersion| {
+            if self.order.heals() {
+                let warm_up = self.histories.since(member, self.order.from).warm_up();
+                self.histories.since(member, self.order.from - warm_up)
+            } else {
+                RuleHistory::unchanged(RuleVersion::clone(member))
+            }
+        };
+        let histories: Vec<_> = members.iter().map(history).collect();
+        let mut fills = Vec::new();
+        for (member, history) in members.iter().zip(&histories) {
+            let namesakes = &candidates.by_name[&*member.rule().name];
+            let purpose = Purpose::new(context, &self.order, member);
+            fills.push(RuleFill::new(context, member, history, namesakes, purpose));
+        }
+        let progress = |share: f64| (number as f64 + share) / candidates.units.len() as f64;
+        let is_cycle = candidates.units[number].is_cycle;
+        let filled = self.fill(&mut fills, &groups, is_cycle, last, progress).await;
+        let written_at = fills.iter().filter_map(|fill| fill.written_at).max();
+        for RuleFill { rule, oversized, .. } in fills {
+            if let Some(error) = oversized.into_error() {
+                self.add_error(&rule.name, &error);
+            }
+        }
+        filled?;
+        for member in members.iter().filter(|_| !self.order.heals()) {
+            let group = member.scheduled.group.clone();
+            let range = self.order.from..=last.max(self.order.from);
+            let change = GroupChange::Backfilled { group, rule: member.rule().id, range };
+            context.change_group(&member.scheduled.key, change).await?;
+        }
+        Ok(written_at)
+    }
+
+    /// Fills in the timestamps of a unit's rules up to `last`. `progress` converts the share of them that
+    /// is done into that of the whole backfill.
     async fn fill(
         &mut self,
         fills: &mut [RuleFill<'_>],
+        groups: &[&ScheduledGroup],
         is_cycle: bool,
-        number: usize,
-        unit_count: usize,
+        mut last: Timestamp,
+        progress: impl Fn(f64) -> f64,
     ) -> Result<(), Failure> {
-        let RuleFill { context, scheduled, rule, .. } = fills[0];
-        let id = scheduled.id_of(rule);
-        let groups: Vec<_> = fills.iter().map(|fill| fill.scheduled).collect();
-        let intervals = groups.iter().map(|scheduled| scheduled.group.interval);
-        let step = intervals.clone().min().expect("a unit has a rule");
-        let next_after = |time: Timestamp| {
-            let next = intervals.clone().map(|interval| time.floor(interval) + interval);
-            next.min().expect("a unit has a rule")
-        };
-        let first = next_after(self.order.from - Millis::ONE);
+        let context = self.context;
+        let id = fills[0].scheduled.id_of(fills[0].rule);
+        let warm_up = fills.iter().map(|fill| fill.history.warm_up()).max().unwrap_or_default();
+        let first = self.order.from - warm_up;
         let has_alerts = fills.iter().any(|fill| fill.rule.alerting.is_some());
         let position = self.order.position.filter(|(known, _)| *known == id && !has_alerts);
         let mut start = position.map_or(first, |(_, next)| next);
         let mut steps = (FIRST_STEPS / fills.len() as i64).max(1);
         let mut retries = if self.order.heals() { HEALING_RETRIES } else { 0 };
-        let mut last = self.await_last_time(&groups).await?;
         let mut rounds = 0;
         while start <= last {
             if is_cycle {
                 let written_at: Vec<_> = fills.iter().filter_map(|fill| fill.written_at).collect();
                 await_replication(context, written_at).await;
             }
-            let end = last.min(start + (steps - 1) * step);
+            let mut end = last;
+            for fill in &mut *fills {
+                end = end.min(fill.enter(start, steps));
+            }
             let Resources { healing_chunks, backfill_chunks, .. } = &*context.resources;
             let slots = if self.order.heals() { healing_chunks } else { backfill_chunks };
             let slot = slots.acquire_for(&self.tenant, Share::All, 1).await;
             let began = Instant::now();
-            let filling = Box::pin(fill_chunk(fills, is_cycle, start..=end, last));
-            let filled = scheduled.suspect().run(filling).await;
+            let filling = Box::pin(self.fill_chunk(fills, is_cycle, start..=end, last));
+            let filled = groups[0].suspect().run(filling).await;
             drop(slot);
+            if self.order.late_inputs.is_some() {
+                context.healing_time.spend(began.elapsed());
+            }
             match filled {
                 Err(Failure::TooLarge(_)) if steps > 1 => steps /= 2,
                 Err(failure) if self.order.heals() && failure.is_fault_of_cluster() => {
@@ -233,10 +334,9 @@ impl BackfillTask<'_> {
                     if points < SMALL_CHUNK_POINTS && began.elapsed() < QUICK_CHUNK {
                         steps = MAX_STEPS.min(2 * steps);
                     }
-                    start = next_after(end);
-                    let share = (end - first).as_ms() as f64 / (last + step - first).as_ms() as f64;
-                    self.order.permille =
-                        (1000.0 * (number as f64 + share) / unit_count as f64) as u32;
+                    start = end + Millis::ONE;
+                    let share = (start - first).as_ms() as f64 / (last - first).as_ms() as f64;
+                    self.order.permille = (1000.0 * progress(share.min(1.0))) as u32;
                     self.order.position = Some((id, start));
                     if self.saved.elapsed() >= SAVE_EVERY {
                         self.save().await?;
@@ -244,7 +344,7 @@ impl BackfillTask<'_> {
                     let has_written = fills.iter().any(|fill| fill.written_at >= Some(began));
                     if start > last && is_cycle && has_written {
                         rounds += 1;
-                        last = self.await_last_time(&groups).await?;
+                        last = self.await_last_time(groups).await?;
                         if start <= last && rounds > CYCLE_ROUNDS {
                             return Err(Failure::Overtaken);
                         }
@@ -253,6 +353,101 @@ impl BackfillTask<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Computes and writes the timestamps of a unit's rules in a period, and returns their number of
+    /// points. `last` is the end of the last period. After an error, the call can be repeated.
+    async fn fill_chunk(
+        &mut self,
+        fills: &mut [RuleFill<'_>],
+        is_cycle: bool,
+        period: RangeInclusive<Timestamp>,
+        last: Timestamp,
+    ) -> Result<usize, Failure> {
+        let is_last = |draft: &Draft| draft.chunk.end + draft.chunk.step > last;
+        let mut drafts = Vec::new();
+        let mut stored_points = 0;
+        for fill in fills.iter_mut().filter(|fill| fill.exists) {
+            let step = fill.scheduled.group.interval;
+            let start = (*period.start() - Millis::ONE).floor(step) + step;
+            let end = period.end().floor(step);
+            if start <= end {
+                let draft = fill.begin(Steps { start, end, step }).await?;
+                if is_cycle {
+                    stored_points += draft.stored.values().map(Points::len).sum::<usize>();
+                    cycle::check_size(fill.context, stored_points)?;
+                }
+                drafts.push((fill, draft));
+            }
+        }
+        if is_cycle {
+            Box::pin(cycle::compute(&mut drafts)).await?;
+        } else if let [(fill, draft)] = &mut drafts[..] {
+            fill.compute(draft).await?;
+        }
+        let going_on = drafts.iter().map(|(_, draft)| draft).filter(|draft| !is_last(draft));
+        self.save_unsent(going_on.collect()).await?;
+        let mut points = 0;
+        for (fill, draft) in &mut drafts {
+            let is_last = is_last(draft);
+            points += fill.finish(draft, is_last).await?;
+        }
+        for (fill, draft) in drafts {
+            fill.replay = draft.replay;
+        }
+        Ok(points)
+    }
+
+    /// Saves which missed alerts go on after some chunks, before their series are written.
+    async fn save_unsent(&mut self, drafts: Vec<&Draft>) -> Result<(), Failure> {
+        let before = self.order.unsent.clone();
+        for draft in drafts {
+            let room = MAX_UNSENT.saturating_sub(self.order.unsent.len());
+            for key in draft.replay.unsent().take(room) {
+                let until = self.order.unsent.entry(key).or_insert(draft.chunk.end);
+                *until = draft.chunk.end.max(*until);
+            }
+        }
+        if self.order.unsent != before {
+            self.save().await?;
+        }
+        Ok(())
+    }
+
+    async fn finish(mut self) -> Result<(), Deposed> {
+        let BackfillTask { context, tenant, order, .. } = &mut self;
+        order.is_finished = true;
+        order.permille = 1000;
+        order.unsent.clear();
+        let has_failed = !order.errors.is_empty();
+        if has_failed || order.late_inputs.is_none() {
+            info!(%tenant, rules = order.done.len(), errors = ?order.errors, "a backfill has finished");
+        } else {
+            debug!(%tenant, rules = order.done.len(), "late data is healed");
+        }
+        context.metrics.healings.add(order.heals().into());
+        context.metrics.failed_healings.add((order.heals() && has_failed).into());
+        context.check_pauses()?;
+        let mut documents = BTreeMap::new();
+        // Paused rules need the late periods when they are resumed.
+        if let Some(cursor) =
+            order.late_cursor.take().filter(|_| context.pauses == Pauses::default())
+        {
+            documents.insert(Kind::LateCursor.key(tenant, ""), Some(pack(&cursor)));
+        }
+        let mut key = order.key(tenant);
+        let keeps_failures = context.rules.cluster.membership().level >= Levels::LATE_PERIODS;
+        if order.heals() && has_failed && keeps_failures {
+            // The next healing takes the key of this one.
+            documents.insert(key, None);
+            key = Kind::Healing.key(tenant, FAILED);
+            let saved = context.rules.cluster.rule_states().states.get(&key).cloned();
+            if let Some(earlier) = saved.and_then(|saved| unpack(&saved).ok()) {
+                add_earlier_failure(order, earlier);
+            }
+        }
+        documents.insert(key, Some(pack(&*order)));
+        context.role.save(documents).await
     }
 
     /// The time up to which the rules of some rule groups are filled in. It ends just before the
@@ -286,8 +481,12 @@ impl BackfillTask<'_> {
         Err(Failure::GroupDeleted)
     }
 
-    fn add_error(&mut self, rule: &Rule, error: &dyn std::error::Error) {
-        self.order.errors.push(format!("{}: {error}", rule.name));
+    /// `name` is that of a rule or a rule group.
+    fn add_error(&mut self, name: &str, error: &dyn std::fmt::Display) {
+        let error = format!("{name}: {error}");
+        if !self.order.errors.contains(&error) {
+            self.order.errors.push(error);
+        }
         self.order.errors.truncate(MAX_ERRORS);
     }
 
@@ -299,43 +498,15 @@ impl BackfillTask<'_> {
     }
 }
 
-/// Computes and writes the timestamps of a unit's rules in a period, and returns their number of
-/// points. `last` is the end of the last period. After an error, the call can be repeated.
-async fn fill_chunk(
-    fills: &mut [RuleFill<'_>],
-    is_cycle: bool,
-    period: RangeInclusive<Timestamp>,
-    last: Timestamp,
-) -> Result<usize, Failure> {
-    let mut drafts = Vec::new();
-    let mut stored_points = 0;
-    for fill in fills {
-        let step = fill.scheduled.group.interval;
-        let start = (*period.start() - Millis::ONE).floor(step) + step;
-        let end = period.end().floor(step);
-        if start <= end {
-            let draft = fill.begin(Steps { start, end, step }).await?;
-            if is_cycle {
-                stored_points += draft.stored.values().map(Points::len).sum::<usize>();
-                cycle::check_size(fill.context, stored_points)?;
-            }
-            drafts.push((fill, draft));
-        }
-    }
-    if is_cycle {
-        Box::pin(cycle::compute(&mut drafts)).await?;
-    } else if let [(fill, draft)] = &mut drafts[..] {
-        fill.compute(draft).await?;
-    }
-    let mut points = 0;
-    for (fill, draft) in &mut drafts {
-        let is_last = draft.chunk.end + draft.chunk.step > last;
-        points += fill.finish(draft, is_last).await?;
-    }
-    for (fill, draft) in drafts {
-        fill.replay = draft.replay;
-    }
-    Ok(points)
+/// Lets a healing that has failed stand for an earlier one too.
+fn add_earlier_failure(order: &mut Backfill, earlier: Backfill) {
+    order.from = order.from.min(earlier.from);
+    order.outages.extend(earlier.outages);
+    order.done.clear();
+    order.errors.extend(earlier.errors);
+    let mut known = BTreeSet::new();
+    order.errors.retain(|error| known.insert(error.clone()));
+    order.errors.truncate(MAX_ERRORS);
 }
 
 /// Waits until all replicas that serve queries have the samples that were written at these times.

@@ -4,13 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::task::yield_now;
-use tributary_model::{Labels, METRIC_NAME};
+use tributary_model::{Labels, METRIC_NAME, SeriesId, Tenant};
 use tributary_query::{RangeSeries, Sample, Steps};
-use tributary_time::Timestamp;
+use tributary_time::{Millis, Timestamp};
 
 use super::samples::Samples;
+use crate::cluster::backfill::UnsentAlerts;
 use crate::definition::{ALERTS_FOR_STATE, Alerting, Rule};
-use crate::evaluation::{Alert, EvaluationError, Inputs, PresentAlerts, Results, is_stale};
+use crate::evaluation::{
+    Alert, AlertPhase, EvaluationError, Inputs, PresentAlerts, Results, is_stale, name_late_edges,
+};
 
 /// The most bytes of past alerts that one chunk reports. Further ones show only in `ALERTS`, since a
 /// rule whose alerts flap can have new ones at each timestamp.
@@ -37,6 +40,13 @@ pub(super) struct Chunk<'a> {
     pub(super) steps: Steps,
     pub(super) found: &'a [RangeSeries],
     pub(super) stored: &'a Samples,
+    /// How much later the original evaluation may have seen a failure, because its samples were late.
+    /// An alert that has fired within this time was not missed. `stored` goes on for this long.
+    pub(super) shift: Millis,
+    /// The first time that the late data concerns. Before it, the stored series are right.
+    pub(super) from: Timestamp,
+    /// The alerts whose stored series an earlier attempt of this healing has written.
+    pub(super) unsent: &'a UnsentAlerts,
     /// Whether another rule may write a series.
     pub(super) is_shared: &'a (dyn Fn(&Labels) -> bool + Sync),
 }
@@ -90,6 +100,16 @@ impl Replay {
             if time > start {
                 advance(&mut alerts, time).await?;
             }
+            if time < chunk.from {
+                // An alert from the first timestamp may have been in its `keep_firing_for` already.
+                let has_ended = |alert: &mut Alert| {
+                    alert.keep_firing_since.is_some()
+                        && chunk.stored_value(&alert.series_in_state("firing"), time).is_none()
+                };
+                for alert in alerts.extract_if(.., has_ended) {
+                    self.fired.remove(&alert.labels);
+                }
+            }
             let ended = alerts.extract_if(.., |alert| alert.state().is_none());
             for alert in ended.filter(|alert| !self.fired.remove(&alert.labels)) {
                 missed_bytes += bytes(&alert);
@@ -101,8 +121,12 @@ impl Replay {
             let is_original = is_first_chunk || time > start;
             for alert in &alerts {
                 let own = alert.samples();
-                let is_stored = chunk.stored_value(&own[0].0, time).is_some();
-                if alert.is_firing() && is_stored && is_original {
+                let is_from_healing = || chunk.unsent.get(&unsent_key(alert)) >= Some(&time);
+                if alert.is_firing()
+                    && is_original
+                    && chunk.is_stored_soon(&own[0].0, time)
+                    && (chunk.unsent.is_empty() || !is_from_healing())
+                {
                     self.fired.insert(alert.labels.clone());
                 }
                 for (labels, value) in own {
@@ -111,8 +135,29 @@ impl Replay {
             }
             yield_now().await;
         }
+        if let Some(missing) = chunk.inputs.missing.get(&chunk.rule.id) {
+            // The next healing resolves an alert that is only held, and knows it by these names.
+            name_late_edges(&mut alerts, |labels| missing.edge_names(end, Some(labels)));
+        }
         self.alerts = Some(alerts);
         Ok(samples)
+    }
+
+    /// The keys of the alerts that fire, and have been missed so far.
+    pub(super) fn unsent(&self) -> impl Iterator<Item = u64> {
+        let firing = self.alerts.iter().flatten().filter(|alert| alert.is_firing());
+        firing.filter(|alert| !self.fired.contains(&alert.labels)).map(unsent_key)
+    }
+
+    /// Ends the alerts of a rule that was removed at `time`, and returns those that were missed.
+    pub(super) fn end(&mut self, time: Timestamp) -> Vec<Alert> {
+        let Replay { alerts, fired } = std::mem::take(self);
+        let missed = alerts.into_iter().flatten().filter(|alert| !fired.contains(&alert.labels));
+        let ended = missed.filter_map(|alert| {
+            let AlertPhase::Firing { fired_at } = alert.phase else { return None };
+            Some(Alert { phase: AlertPhase::Resolved { fired_at, resolved_at: time }, ..alert })
+        });
+        ended.collect()
     }
 
     /// The alerts that are active at the end of the replay. `time` is the time of its last
@@ -122,6 +167,12 @@ impl Replay {
         let active = alerts.map(|alert| (alert.clone(), self.fired.contains(&alert.labels)));
         PresentAlerts { time, active: active.collect() }
     }
+}
+
+/// Identifies an alert by its labels and its start.
+fn unsent_key(alert: &Alert) -> u64 {
+    let id = SeriesId::from_labels(&Tenant::default(), &alert.labels);
+    id.0 as u64 ^ alert.active_at.as_ms() as u64
 }
 
 impl Chunk<'_> {
@@ -151,6 +202,12 @@ impl Chunk<'_> {
             (found.contains(&alert.labels) || !(self.is_shared)(labels)).then_some(alert)
         });
         alerts.collect()
+    }
+
+    /// Whether a series has a stored value at a time, or up to `shift` later.
+    fn is_stored_soon(&self, labels: &Labels, time: Timestamp) -> bool {
+        let points = self.stored.get(labels).map(|points| points.range(time..=time + self.shift));
+        points.into_iter().flatten().any(|(_, value)| !is_stale(value))
     }
 
     fn stored_value(&self, labels: &Labels, time: Timestamp) -> Option<f64> {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
+use tracing::debug;
 use tributary_model::{Labels, METRIC_NAME, SeriesId};
 use tributary_proto::link::Levels;
 use tributary_query::source::{Selection, SeriesSource};
@@ -15,30 +15,52 @@ use tributary_store::TimeRange;
 use tributary_time::{Millis, Timestamp};
 
 use super::failure::Failure;
+use super::history::{RuleHistory, RuleVersion};
 use super::replay::{Chunk, Replay};
 use super::samples::{self, Samples};
-use crate::cluster::backfill::Backfill;
+use crate::cluster::backfill::{Backfill, UnsentAlerts};
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::definition::{ALERT_STATE, ALERTS_FOR_STATE, Rule};
-use crate::evaluation::{Alert, Correction, Gap, Inputs, MissingData, Oversized, Points, Querier};
-use crate::evaluator::context::{Context, CorrectionRequest};
+use crate::evaluation::{
+    Alert, AlertPhase, Correction, Gap, Inputs, LOOKBACK, MissingData, Oversized, Points, Querier,
+};
+use crate::evaluator::context::{Context, GroupChange};
 use crate::evaluator::outages;
 use crate::evaluator::readiness::{Absent, Waiting};
 use crate::evaluator::resources::POLL_INTERVAL;
 
 pub(super) struct RuleFill<'a> {
     pub(super) context: &'a Context,
+    pub(super) history: &'a RuleHistory,
+    /// The rule group and the rule as they were in the present chunk.
     pub(super) scheduled: &'a ScheduledGroup,
     pub(super) rule: &'a Rule,
+    /// Whether the rule existed in the present chunk.
+    pub(super) exists: bool,
     /// All rules with the same name, also this one.
-    namesakes: &'a [&'a Rule],
-    /// Whether the backfill heals an outage.
-    heals: bool,
+    namesakes: &'a [&'a RuleVersion],
+    purpose: Purpose,
     pub(super) oversized: Oversized,
     /// The alerts at the end of the last chunk.
     pub(super) replay: Replay,
     /// When the backfill has last changed the rule's samples.
     pub(super) written_at: Option<Instant>,
+}
+
+/// What a backfill does for one rule.
+pub(super) struct Purpose {
+    /// The first time whose samples are written.
+    from: Timestamp,
+    heals: bool,
+    /// Missed alerts that had ended before this time are not notified, since an import has caused them.
+    /// `None` if that holds for all.
+    notifies_from: Option<Timestamp>,
+    /// See [`Chunk::shift`].
+    shift: Millis,
+    /// The edges whose outages are healed, as far as they feed the rule.
+    outages: MissingData,
+    /// Those of an earlier attempt.
+    unsent: UnsentAlerts,
 }
 
 /// What is known of one chunk of a rule while it is computed.
@@ -56,24 +78,62 @@ pub(super) struct Draft {
     missing: BTreeMap<u64, MissingData>,
 }
 
+impl Purpose {
+    pub(super) fn new(context: &Context, order: &Backfill, version: &RuleVersion) -> Self {
+        let scheduled = &version.scheduled;
+        let inputs = order.late_inputs.unwrap_or_default();
+        let edges = outages::as_watermarks(context, &order.outages);
+        let late =
+            edges.iter().map(|edge| outages::late_edge(context, edge, scheduled, version.rule()));
+        let has_shift = inputs.samples_delay > Millis::ZERO && !scheduled.is_built_in();
+        let shift = inputs.samples_delay.min(LOOKBACK) + scheduled.group.interval;
+        Purpose {
+            from: order.from,
+            heals: order.heals(),
+            unsent: order.unsent.clone(),
+            notifies_from: order
+                .late_inputs
+                .map_or(Some(Timestamp::MIN), |late| late.notifies_from),
+            shift: if has_shift { shift } else { Millis::ZERO },
+            outages: MissingData { edges: late.flatten().collect(), ..MissingData::default() },
+        }
+    }
+}
+
 impl<'a> RuleFill<'a> {
     pub(super) fn new(
         context: &'a Context,
-        scheduled: &'a ScheduledGroup,
-        rule: &'a Rule,
-        namesakes: &'a [&'a Rule],
-        heals: bool,
+        latest: &'a RuleVersion,
+        history: &'a RuleHistory,
+        namesakes: &'a [&'a RuleVersion],
+        purpose: Purpose,
     ) -> Self {
         RuleFill {
             context,
-            scheduled,
-            rule,
+            history,
+            scheduled: &latest.scheduled,
+            rule: latest.rule(),
+            exists: false,
             namesakes,
-            heals,
+            purpose,
             oversized: Oversized::default(),
             replay: Replay::default(),
             written_at: None,
         }
+    }
+
+    /// Takes the definition that the rule had at `start`. Returns the latest end of a chunk that begins
+    /// there, and has at most this number of timestamps.
+    pub(super) fn enter(&mut self, start: Timestamp, steps: i64) -> Timestamp {
+        let (version, until) = self.history.at(start);
+        self.exists = version.is_some();
+        let Some(version) = version else {
+            self.replay = Replay::default();
+            return until;
+        };
+        self.scheduled = &version.scheduled;
+        self.rule = version.rule();
+        until.min(start + steps * self.scheduled.group.interval - Millis::ONE)
     }
 
     /// Waits for the data of a chunk, and reads what the rule has stored in it.
@@ -82,10 +142,11 @@ impl<'a> RuleFill<'a> {
         let absent = self.await_data(chunk.end).await?;
         // The running backfill has healed the inputs of this rule.
         let healed = Backfill::default();
+        let shift = if rule.alerting.is_some() { self.purpose.shift } else { Millis::ZERO };
         Ok(Draft {
             chunk,
             querier: context.backfill_querier(scheduled, &absent),
-            stored: self.read_stored(with_previous(chunk)).await?,
+            stored: self.read_stored(chunk.start - chunk.step, chunk.end + shift).await?,
             wanted: Samples::new(),
             replay: self.replay.clone(),
             past: Vec::new(),
@@ -124,7 +185,19 @@ impl<'a> RuleFill<'a> {
                 let is_shared = &|labels: &Labels| self.is_shared(labels);
                 let found = &found[..];
                 let stored = &draft.stored;
-                let chunk = Chunk { rule, alerting, inputs, steps, found, stored, is_shared };
+                let Purpose { from, shift, ref unsent, .. } = self.purpose;
+                let chunk = Chunk {
+                    rule,
+                    alerting,
+                    inputs,
+                    steps,
+                    found,
+                    stored,
+                    shift,
+                    from,
+                    unsent,
+                    is_shared,
+                };
                 draft.replay.run(&chunk, &mut draft.past).await?
             }
         };
@@ -144,11 +217,34 @@ impl<'a> RuleFill<'a> {
         let Draft { chunk, querier, stored, wanted, replay, past, .. } = draft;
         // A shard may have failed during the queries.
         self.await_data(chunk.end).await?;
-        if self.rule.alerting.is_some() {
+        if let Some(from) = self.purpose.notifies_from.filter(|_| self.rule.alerting.is_some()) {
             let now = chunk.end + self.scheduled.group.query_offset;
-            let present = is_last.then(|| replay.present(now));
+            let is_removed = self.history.at(chunk.end + chunk.step).0.is_none();
+            if is_removed {
+                past.extend(replay.end(now + chunk.step));
+            }
+            let present = (is_last && !is_removed).then(|| replay.present(now));
+            past.retain(|alert| {
+                !matches!(alert.phase, AlertPhase::Resolved { resolved_at, .. } if resolved_at < from)
+            });
+            let past = self.without_deleted_alerts(take(past)).await?;
+            let active = present.as_ref().map(|present| present.active.len());
+            let unsent = replay.unsent().count();
+            debug!(
+                rule = self.rule.name,
+                ?chunk,
+                past = past.len(),
+                ?active,
+                unsent,
+                "alerts were replayed"
+            );
             // Once the samples are written, the alerts seem to have fired.
-            self.correct(Correction { past: take(past), present }).await?;
+            let change = GroupChange::Alerts {
+                rule: self.rule.id,
+                name: self.rule.name.clone(),
+                correction: Correction { past, present },
+            };
+            self.context.change_group(&self.scheduled.key, change).await?;
         }
         for (labels, points) in &mut *wanted {
             samples::finish(points, *chunk);
@@ -196,15 +292,14 @@ impl<'a> RuleFill<'a> {
             return Err(Failure::Incomplete(Gap::LACKS_SHARDS.into()));
         }
         // Each outage has a healing of its own, which must not wait for another edge.
-        match absent.edges.iter().find(|edge| !self.heals && is_fed_by(edge)) {
+        match absent.edges.iter().find(|edge| !self.purpose.heals && is_fed_by(edge)) {
             Some(edge) => Err(Failure::Incomplete(format!("the edge {} is late", edge.name))),
             None => Ok(absent),
         }
     }
 
-    /// Reads the stored samples of all series that the rule may have written, in the range of
-    /// `steps`.
-    async fn read_stored(&self, steps: Steps) -> Result<Samples, Failure> {
+    /// Reads the stored samples of all series that the rule may have written, from `first` to `last`.
+    async fn read_stored(&self, first: Timestamp, last: Timestamp) -> Result<Samples, Failure> {
         let RuleFill { context, scheduled: ScheduledGroup { tenant, .. }, rule, .. } = *self;
         let mut stored = Samples::new();
         for metric in rule.metrics() {
@@ -217,8 +312,8 @@ impl<'a> RuleFill<'a> {
             let selection = Selection {
                 tenant: tenant.clone(),
                 matchers,
-                start: steps.start - Millis::ONE,
-                end: steps.end,
+                start: first - Millis::ONE,
+                end: last,
             };
             let source = context.query(Default::default());
             let found =
@@ -231,17 +326,42 @@ impl<'a> RuleFill<'a> {
         Ok(stored)
     }
 
-    /// Passes the corrections of the rule's alerts to the task that evaluates its rule group, and
-    /// waits until that has saved them.
-    async fn correct(&self, correction: Correction) -> Result<(), Failure> {
-        let positions = &self.context.positions;
-        let task = positions.lock().get(&self.scheduled.key).map(|own| own.corrections.clone());
-        let (saved, is_saved) = oneshot::channel();
-        let task = task.ok_or(Failure::GroupDeleted)?;
-        task.send(CorrectionRequest { rule: self.rule.id, correction, saved })
-            .await
-            .map_err(|_| Failure::GroupDeleted)?;
-        is_saved.await.map_err(|_| Failure::GroupDeleted)
+    /// Leaves out the alerts that may only seem to have been missed, because a client has deleted their
+    /// series `ALERTS`. One that an edge of a healed outage feeds is rather sent twice.
+    async fn without_deleted_alerts(&self, mut past: Vec<Alert>) -> Result<Vec<Alert>, Failure> {
+        let series: Vec<_> = past.iter().map(|alert| alert.series_in_state("firing")).collect();
+        let deleted = self.deleted_ranges(series.iter()).await?;
+        let mut series = series.iter();
+        past.retain(|alert| {
+            let ranges = series.next().and_then(|labels| deleted.get(labels));
+            let AlertPhase::Resolved { fired_at, .. } = alert.phase else { return true };
+            let time = fired_at - self.scheduled.group.query_offset;
+            !ranges.into_iter().flatten().any(|range| range.contains(time))
+                || !self.purpose.outages.edge_names(time, Some(&alert.labels)).is_empty()
+        });
+        Ok(past)
+    }
+
+    /// The ranges in which clients have deleted some series, as far as they concern a healing. The
+    /// backfill of an operator fills them in again.
+    async fn deleted_ranges<'l>(
+        &self,
+        series: impl Iterator<Item = &'l Labels>,
+    ) -> Result<BTreeMap<Labels, Vec<TimeRange>>, Failure> {
+        let Context { tenant, rules, resources, .. } = self.context;
+        if !self.purpose.heals || rules.cluster.membership().level < Levels::LATE_PERIODS {
+            return Ok(BTreeMap::new());
+        }
+        let by_id: BTreeMap<_, _> =
+            series.map(|labels| (SeriesId::from_labels(tenant, labels), labels)).collect();
+        let ids: Vec<_> = by_id.keys().copied().collect();
+        if ids.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let within = TimeRange { from: self.purpose.from - Millis::ONE, to: Timestamp::MAX };
+        let deleted = resources.source.deleted_ranges(tenant, &ids, within).await;
+        let deleted = deleted.map_err(Error::from)?.into_iter();
+        Ok(deleted.filter_map(|(id, ranges)| Some(((*by_id.get(&id)?).clone(), ranges))).collect())
     }
 
     async fn write(
@@ -252,8 +372,9 @@ impl<'a> RuleFill<'a> {
     ) -> Result<(), Failure> {
         let RuleFill { context, scheduled, .. } = *self;
         let gaps = context.rules.saved_state(scheduled).unwrap_or_default().gaps;
-        for old in stored.values_mut() {
-            old.retain(|time, _| *time >= chunk.start);
+        let chunk = Steps { start: chunk.start.max(self.purpose.from), ..chunk };
+        for points in stored.values_mut().chain(wanted.values_mut()) {
+            points.retain(|time, _| (chunk.start..=chunk.end).contains(time));
         }
         let is_own: Vec<_> = stored
             .keys()
@@ -263,10 +384,23 @@ impl<'a> RuleFill<'a> {
             // Elsewhere, the data from which a value was recorded may have expired since.
             let may_vanish = |time| {
                 let has_time = |gap: &Gap| (gap.from..=gap.to).contains(&time);
-                is_own && (self.heals || gaps.iter().any(has_time))
+                is_own && (self.purpose.heals || gaps.iter().any(has_time))
             };
             let wanted = wanted.entry(labels.clone()).or_default();
             samples::reconcile(wanted, old, may_vanish, chunk.step);
+        }
+        // A sample that is stored was written after any delete.
+        let is_new = |labels: &Labels, time: &Timestamp| {
+            stored.get(labels).is_none_or(|old| !old.contains_key(time))
+        };
+        let with_new =
+            wanted.iter().filter(|(labels, points)| points.keys().any(|time| is_new(labels, time)));
+        let with_new: Vec<_> = with_new.map(|(labels, _)| labels).collect();
+        for (labels, ranges) in self.deleted_ranges(with_new.into_iter()).await? {
+            let is_deleted = |time: &Timestamp| ranges.iter().any(|range| range.contains(*time));
+            if let Some(points) = wanted.get_mut(&labels) {
+                points.retain(|time, _| !(is_new(&labels, time) && is_deleted(time)));
+            }
         }
         wanted.retain(|_, points| !points.is_empty());
         // The results in memory are outdated now, so their readers have to ask the shards.
@@ -310,8 +444,10 @@ impl<'a> RuleFill<'a> {
     }
 
     pub(super) fn is_shared(&self, series: &Labels) -> bool {
-        let mut others = self.namesakes.iter().filter(|other| !std::ptr::eq(**other, self.rule));
-        others.any(|other| other.may_write(series))
+        let is_same = |other: &RuleVersion| {
+            other.rule().id == self.rule.id && other.scheduled.key == self.scheduled.key
+        };
+        self.namesakes.iter().any(|other| !is_same(other) && other.rule().may_write(series))
     }
 
     /// Whether a stored series of `ALERTS` or `ALERTS_FOR_STATE` belongs to an alert that this rule

@@ -4,6 +4,7 @@
 //! it stores their samples, saves the state, and notifies. So after an outage only the state at the
 //! end is notified.
 
+mod changes;
 mod evaluate;
 mod schedule;
 
@@ -18,7 +19,7 @@ use tributary_metadata::DocumentChanges;
 use tributary_model::{Labels, Tenant};
 use tributary_time::{Millis, Timestamp};
 
-use super::context::{Context, CorrectionRequest, Position};
+use super::context::{Context, GroupRequest, Position};
 use super::incidents::link_slo_alerts;
 use super::metrics::GroupMetrics;
 use super::notification::take_due;
@@ -28,6 +29,8 @@ use super::role::Deposed;
 use crate::cluster::SLO_FILE;
 use crate::cluster::document::pack;
 use crate::cluster::scheduled_group::ScheduledGroup;
+use crate::cluster::versions::RuleVersions;
+use crate::definition::RuleGroup;
 use crate::evaluation::{Gap, GroupEvaluation, Results};
 
 /// The minimum delay between the time at which a timestamp is due and its evaluation. Samples that
@@ -75,7 +78,9 @@ pub(super) struct GroupTask {
     dropped: usize,
     /// Whether the last pass has reached the present.
     is_current: bool,
-    corrections: mpsc::Sender<CorrectionRequest>,
+    requests: mpsc::Sender<GroupRequest>,
+    /// The definition of the rule group that its saved versions end with, if that is known.
+    versioned: Option<Arc<RuleGroup>>,
     pace: Pace,
     /// Documents that are saved with the next state.
     unsaved: DocumentChanges,
@@ -98,7 +103,7 @@ impl GroupTask {
         });
         let evaluation = GroupEvaluation::new(saved.unwrap_or_default());
         let began_at = context.now();
-        let (corrections, mut requested_corrections) = mpsc::channel(1);
+        let (requests, mut requested) = mpsc::channel(1);
         let mut task = GroupTask {
             began_at,
             follows_downtime: false,
@@ -112,7 +117,8 @@ impl GroupTask {
             lacks_shards: false,
             dropped: 0,
             is_current: false,
-            corrections,
+            requests,
+            versioned: None,
             pace: Pace::default(),
             unsaved: Default::default(),
         };
@@ -139,8 +145,8 @@ impl GroupTask {
                 task.publish(task.is_current, |unchanged| unchanged);
             }
             let arrivals = task.context.resources.arrivals.subscribe();
-            if let Ok(request) = requested_corrections.try_recv() {
-                task.correct(request).await?;
+            if let Ok(request) = requested.try_recv() {
+                task.apply(request).await?;
             }
             if task.try_pass().await? {
                 continue;
@@ -153,14 +159,14 @@ impl GroupTask {
             let woken = async {
                 tokio::select! {
                     biased;
-                    request = requested_corrections.recv() => request,
+                    request = requested.recv() => request,
                     _ = changes.changed() => None,
                     () = task.inputs_advanced.notified(), if is_due => None,
                     Some(()) = has_arrived => None,
                 }
             };
             if let Ok(Some(request)) = timeout(pause, woken).await {
-                task.correct(request).await?;
+                task.apply(request).await?;
             }
         }
         task.remove().await
@@ -190,6 +196,7 @@ impl GroupTask {
     async fn pass(&mut self, mut absent: Absent) -> Result<(), Deposed> {
         let began = Instant::now();
         let first = self.next_time();
+        self.follow_edits(first);
         let mut has_caught_up = false;
         let mut has_failed = false;
         for _ in 0..PASS_TIMESTAMPS {
@@ -236,24 +243,6 @@ impl GroupTask {
     /// has the same series, and adds little.
     fn can_grow(&self) -> bool {
         self.results.bytes() <= PASS_GROWTH * self.evaluation.held_bytes() + PASS_SPARE_BYTES
-    }
-
-    /// Changes the alerts of a rule that a backfill has evaluated again.
-    async fn correct(&mut self, request: CorrectionRequest) -> Result<(), Deposed> {
-        let CorrectionRequest { rule, correction, saved } = request;
-        if let Some(state) = self.evaluation.state.rules.get_mut(&rule) {
-            let before = state.clone();
-            // The rule that covers a service's SLO changes when other services come and go.
-            let created_at =
-                if self.scheduled.file == SLO_FILE { None } else { state.first_evaluated_at };
-            correction.apply(state, created_at.unwrap_or(Timestamp::MIN), self.context.now());
-            if *state != before {
-                self.save().await?;
-                self.notify();
-            }
-        }
-        let _ = saved.send(());
-        Ok(())
     }
 
     async fn save(&mut self) -> Result<(), Deposed> {
@@ -326,7 +315,8 @@ impl GroupTask {
 
     fn add_gap(&mut self, from: Timestamp, to: Timestamp, reason: String) {
         if self.scheduled.group.has_recording_rules() {
-            self.evaluation.state.add_gap(Gap { from, to, reason }, self.scheduled.group.interval);
+            let gap = Gap { from, to, reason, data_at: None };
+            self.evaluation.state.add_gap(gap, self.scheduled.group.interval);
         }
     }
 
@@ -384,7 +374,7 @@ impl GroupTask {
             complete_from: complete_from(positions.get(&key).and_then(|own| own.complete_from)),
             until: self.next_time() - Millis::ONE,
             last_begun: self.next_time() - self.scheduled.group.interval,
-            corrections: self.corrections.clone(),
+            requests: self.requests.clone(),
             is_current,
             recent,
         };
@@ -413,6 +403,6 @@ impl GroupTask {
             move |series: &Labels| !rules.iter().any(|rule| rule.may_write(series))
         });
         self.store(time, time).await?;
-        self.context.role.save([(key, None)].into()).await
+        self.context.role.save([(RuleVersions::key(&key), None), (key, None)].into()).await
     }
 }

@@ -399,7 +399,7 @@ impl IncidentTask {
     }
 }
 
-/// Deletes the incidents of a tenant for as long as it does not exist.
+/// Deletes the incidents of a tenant, and what it has saved about late data, for as long as it does not exist.
 pub(in crate::evaluator) async fn forget_removed_tenant(
     context: Arc<Context>,
 ) -> Result<(), Deposed> {
@@ -407,7 +407,7 @@ pub(in crate::evaluator) async fn forget_removed_tenant(
     while !context.tenant_rules().has_objectives() {
         let book = rules.cluster.rule_states();
         let mut removed = DocumentChanges::new();
-        for kind in [Kind::Incident, Kind::Examination] {
+        for kind in [Kind::Incident, Kind::Examination, Kind::LateCursor, Kind::Import] {
             let names = kind.named(&book.states, tenant);
             removed.extend(names.map(|(name, _)| (kind.key(tenant, name), None)));
         }

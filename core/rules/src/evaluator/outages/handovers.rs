@@ -128,11 +128,14 @@ fn on_time(freshness: &Freshness) -> impl Iterator<Item = &EdgeWatermark> {
     edges.filter(|edge| edge.is_awaited && Delay::for_edge(edge, freshness) == Delay::OnTime)
 }
 
-/// Whether an edge that is on time has the name of a dead one.
+/// Whether an edge that is on time has the name of a dead one, or of the edge of a dead Kafka source.
 fn has_successor(context: &Context, dead: &EdgeWatermark, freshness: &Freshness) -> bool {
     let metadata = context.rules.cluster.metadata();
-    let name_of = |edge: &EdgeWatermark| Some(&metadata.edges.get(&edge.edge.to_string())?.name);
-    name_of(dead).is_some_and(|name| on_time(freshness).any(|edge| name_of(edge) == Some(name)))
+    let owner = metadata.source_of(dead.edge).map(|source| source.edge.clone());
+    let id = owner.unwrap_or_else(|| dead.edge.to_string());
+    let name_of = |id: &String| Some(&metadata.edges.get(id)?.name);
+    let mut others = on_time(freshness).map(|edge| edge.edge.to_string()).filter(|own| *own != id);
+    name_of(&id).is_some_and(|name| others.any(|other| name_of(&other) == Some(name)))
 }
 
 /// The services of a dead edge whose spans now arrive through its siblings, each with the time since

@@ -1,13 +1,16 @@
-//! Decides when the data of an outage has arrived, and orders the backfills that heal it.
+//! Decides when the data of an outage has arrived, and orders the backfills that heal it and other late
+//! data. A tenant has one such backfill at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tracing::info;
 use tributary_proto::EdgeId;
+use tributary_store::LatePeriod;
 use tributary_time::{Millis, Timestamp};
 
 use super::lack::{as_watermarks, feeds};
+use super::late_data::LateDataHealer;
 use crate::cluster::backfill::{Backfill, Outages};
 use crate::cluster::document::pack;
 use crate::cluster::scheduled_group::ScheduledGroup;
@@ -23,20 +26,46 @@ const SETTLE: Millis = Millis::from_secs(20);
 /// evaluated again for that part of its outage. This cannot wait for the outage to end, since an
 /// edge may stay late for good, for example on a link that is too slow.
 const MIN_PART: Millis = Millis::from_mins(5);
+/// How long the watermark of a late edge has to stand still before a smaller part is healed. The edge was
+/// then back only for a moment.
+const STILL: Millis = Millis::from_secs(90);
+/// How long before an outage its healing begins. The backlog also has the data that was just a little
+/// late when the edge was cut off.
+const MARGIN: Millis = Millis::from_secs(30);
 
 #[derive(Default)]
 pub(in crate::evaluator) struct Healer {
     /// For each edge with a recorded outage that has caught up again, the time at which it did.
     back_since: BTreeMap<EdgeId, Timestamp>,
+    /// For each late edge with a recorded outage, its watermark and the time since which it has that one.
+    watermarks: BTreeMap<EdgeId, (Timestamp, Timestamp)>,
+    /// For each such edge, the time at which its backlog has begun to arrive.
+    arriving_since: BTreeMap<EdgeId, Timestamp>,
+    last_order: Backfill,
 }
 
 impl Healer {
     pub(in crate::evaluator) async fn run(context: Arc<Context>) -> Result<(), Deposed> {
         let mut healer = Healer::default();
+        let mut late_data = LateDataHealer::new(&context);
         loop {
-            super::pause(&context, 4 * POLL_INTERVAL).await;
+            let idle_interval = LateDataHealer::read_interval(&context);
+            super::pause_at_most(&context, 4 * POLL_INTERVAL, idle_interval).await;
             healer.order(&context).await?;
+            let outages = context.outages.lock().await.clone();
+            late_data.advance(&context, |period| healer.covers(&outages, period)).await?;
         }
+    }
+
+    /// Whether a late period is part of the backlog of one of the `outages`, or of one whose healing was
+    /// just ordered.
+    fn covers(&self, outages: &Outages, period: &LatePeriod) -> bool {
+        let includes = |outages: &Outages| {
+            let from = period.edge.and_then(|edge| outages.get(&edge));
+            from.is_some_and(|from| from.saturating_sub(MARGIN) <= period.from)
+        };
+        let order = &self.last_order;
+        includes(outages) || (includes(&order.outages) && period.received <= order.ordered_at)
     }
 
     /// Orders the backfills that are due.
@@ -61,7 +90,7 @@ impl Healer {
             return Ok(());
         }
         // The data of an edge that was removed will never come.
-        due.retain(|edge, _| metadata.edges.contains_key(&edge.to_string()));
+        due.retain(|edge, _| metadata.has_edge_or_source(*edge));
         let loaded = context.tenant_rules();
         context.check_pauses()?;
         let mut order = Backfill { to: ordered_at, ordered_at, ..Backfill::default() };
@@ -75,11 +104,10 @@ impl Healer {
             }
         }
         if let Some(from) = order.outages.values().min() {
-            // Older values were recorded from data that has expired.
-            let kept = Millis::from_duration(metadata.tenant_registry.raw_retention(tenant));
-            let oldest = ordered_at.saturating_sub(kept).max(Timestamp::EPOCH);
-            order.from = (*from).min(ordered_at).max(oldest);
+            order.from =
+                from.saturating_sub(MARGIN).min(ordered_at).max(super::oldest_raw(context));
             context.role.save([(order.key(tenant), Some(pack(&order)))].into()).await?;
+            self.last_order = order;
         }
         super::save(context, &outages).await
     }
@@ -94,14 +122,21 @@ impl Healer {
         now: Timestamp,
     ) -> Outages {
         let mut due = Outages::new();
+        self.arriving_since.retain(|edge, _| late.contains_key(edge));
+        self.watermarks.retain(|edge, (watermark, _)| late.get(edge) == Some(watermark));
         outages.retain(|edge, from| match late.get(edge) {
             Some(&watermark) => {
                 self.back_since.remove(edge);
                 // Each backfill goes to the present. So while a backlog arrives, the next one is at
                 // most half as long.
                 let missing = now.saturating_since(watermark);
-                if watermark.saturating_since(*from) >= missing.max(MIN_PART) && !has_to_wait(*edge)
-                {
+                let is_large = watermark.saturating_since(*from) >= missing.max(MIN_PART);
+                let (_, since) = *self.watermarks.entry(*edge).or_insert((watermark, now));
+                // A backlog that arrives quickly needs only one healing.
+                let has_lasted = watermark > *from
+                    && now - *self.arriving_since.entry(*edge).or_insert(now) >= SETTLE;
+                let has_stopped = now - since >= STILL;
+                if has_lasted && (is_large || has_stopped) && !has_to_wait(*edge) {
                     due.insert(*edge, std::mem::replace(from, watermark));
                 }
                 true
@@ -144,5 +179,18 @@ mod tests {
         }
         assert_eq!(ordered, [(3631, 0), (3646, 31), (3654, 46), (3659, 54), (3682, 59)]);
         assert!(outages.is_empty());
+    }
+
+    #[test]
+    fn backlog_of_an_edge_that_is_cut_off_again_is_healed_meanwhile() {
+        let edge = EdgeId([1; 16]);
+        let mut healer = Healer::default();
+        let mut outages = Outages::from([(edge, Timestamp::EPOCH)]);
+        let is_due = |second: &i64| {
+            let watermark = Timestamp::from_secs(if *second < 200 { 0 } else { 180 });
+            let now = Timestamp::from_secs(*second);
+            !healer.take_due(&mut outages, &[(edge, watermark)].into(), |_| false, now).is_empty()
+        };
+        assert_eq!((30..900).filter(is_due).collect::<Vec<_>>(), [290]);
     }
 }

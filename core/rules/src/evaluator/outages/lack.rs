@@ -113,7 +113,7 @@ pub(in crate::evaluator) fn as_watermarks(
 }
 
 /// Describes how a late edge feeds a rule. `None` if it does not feed the rule.
-fn late_edge(
+pub(in crate::evaluator) fn late_edge(
     context: &Context,
     edge: &EdgeWatermark,
     scheduled: &ScheduledGroup,
@@ -131,5 +131,13 @@ fn late_edge(
     // Samples are ahead of the watermark by the edge's usual lag.
     let reach = edge.feed.max_lag.unwrap_or(Millis::ZERO)
         + lineages.input_delay(scheduled.id_of(rule)).unwrap_or(Millis::ZERO);
-    (!fed.is_empty()).then_some(LateEdge { name, watermark, until: Timestamp::MAX, reach, fed })
+    let is_source = edge.feed.source.is_some();
+    (!fed.is_empty()).then_some(LateEdge {
+        name,
+        is_source,
+        watermark,
+        until: Timestamp::MAX,
+        reach,
+        fed,
+    })
 }

@@ -1,10 +1,12 @@
-//! What the evaluator does about late edges (decisions 0110, 0111 and 0142).
+//! What the evaluator does about late edges and other late data (decisions 0110, 0111, 0142 and 0145).
 //!
 //! ```text
 //! an edge is late ─▶ each tenant saves its outage ─▶ its data arrives ─▶ a backfill heals it
 //!                    rules go on without it
 //!                    its tenants get an alert
 //!                    other edges may take over its name or its services
+//!
+//! other data is late ─▶ its shard keeps the period ─▶ the tenant reads it ─▶ a backfill heals it
 //! ```
 //!
 //! An outage is saved before any result that lacks the edge, and is deleted only after the
@@ -14,6 +16,7 @@ mod cut_off;
 mod handovers;
 mod healing;
 mod lack;
+mod late_data;
 mod of_all_tenants;
 mod paused;
 
@@ -26,7 +29,7 @@ use tributary_time::{Millis, Timestamp};
 pub(super) use self::cut_off::watch_edges;
 pub(super) use self::handovers::watch_handovers;
 pub(super) use self::healing::Healer;
-pub(super) use self::lack::{as_watermarks, feeds, missing_data, unhealed};
+pub(super) use self::lack::{as_watermarks, feeds, late_edge, missing_data, unhealed};
 pub(super) use self::of_all_tenants::{divided, joined};
 pub(super) use self::paused::follow_pauses;
 use super::context::Context;
@@ -71,6 +74,12 @@ pub(super) async fn note(
     Ok(())
 }
 
+/// The time of a tenant's oldest raw data. Earlier results of rules cannot be computed again.
+pub(super) fn oldest_raw(context: &Context) -> Timestamp {
+    let kept = context.rules.cluster.metadata().tenant_registry.raw_retention(&context.tenant);
+    context.now().saturating_sub(Millis::from_duration(kept)).max(Timestamp::EPOCH)
+}
+
 async fn save(context: &Context, outages: &Outages) -> Result<(), Deposed> {
     let document = (!outages.is_empty()).then(|| pack(outages));
     context.role.save([(Kind::Outages.key(&context.tenant, ""), document)].into()).await
@@ -79,9 +88,14 @@ async fn save(context: &Context, outages: &Outages) -> Result<(), Deposed> {
 /// Waits for the next check of a tenant's outages: for `interval` while it has any, or while an edge
 /// is late.
 async fn pause(context: &Context, interval: Duration) {
+    pause_at_most(context, interval, IDLE_INTERVAL).await;
+}
+
+/// As [`pause`], with another interval for the time without outages.
+async fn pause_at_most(context: &Context, interval: Duration, idle_interval: Duration) {
     if context.outages.lock().await.is_empty() {
         let mut has_late_edges = context.resources.has_late_edges.subscribe();
-        let _ = timeout(IDLE_INTERVAL, has_late_edges.wait_for(|has_late| *has_late)).await;
+        let _ = timeout(idle_interval, has_late_edges.wait_for(|has_late| *has_late)).await;
     }
     sleep(interval.max(PAUSE_PER_TENANT * context.metrics.tenants.get() as u32)).await;
 }

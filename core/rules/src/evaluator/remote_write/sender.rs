@@ -11,9 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
+use tributary_model::Tenant;
 use tributary_prometheus::{SeriesPoints, encode_write_request};
 use tributary_runtime::{Backoff, Cause, Counter, Outcome};
 
@@ -36,6 +38,7 @@ const LOG_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) struct Sender {
     pub(super) target: RemoteWriteTarget,
+    tenant: Tenant,
     pub(super) metrics: Arc<TargetMetrics>,
     /// The number of extra requests that may still be spent on halving rejected requests in the
     /// current time range. It starts at `EXTRA_REQUESTS`.
@@ -71,10 +74,14 @@ enum Search {
 }
 
 impl Sender {
-    pub(super) fn new(target: RemoteWriteTarget, metrics: Arc<TargetMetrics>) -> Self {
+    pub(super) fn new(
+        target: RemoteWriteTarget,
+        tenant: Tenant,
+        metrics: Arc<TargetMetrics>,
+    ) -> Self {
         let budget = Mutex::new(EXTRA_REQUESTS);
-        let suspects = Mutex::new(Suspects::new(target.tenant.clone()));
-        Sender { target, metrics, budget, suspects, logged: Mutex::default() }
+        let suspects = Mutex::new(Suspects::new(tenant.clone()));
+        Sender { target, tenant, metrics, budget, suspects, logged: Mutex::default() }
     }
 
     pub(super) fn begin_chunk(&self) {
@@ -99,6 +106,33 @@ impl Sender {
             }
         }
         self.deliver(&bad, known, search).await;
+    }
+
+    /// Sends requests with samples that are older than others which the target has. Many targets reject
+    /// all of those, so that is no failure, and the requests are not halved for it. Returns false if the
+    /// target is unavailable and the caller `can_repeat` them.
+    pub(super) async fn send_late(&self, requests: &[&[SeriesPoints]], can_repeat: bool) -> bool {
+        let send = async |request| {
+            let mut waiting = vec![(request, Known::All)];
+            while let Some((part, known)) = waiting.pop() {
+                let samples = count_samples(part);
+                let body = Bytes::from(encode_write_request(part, self.target.version));
+                let rejected = match self.target.client.send(&self.tenant, body, samples).await {
+                    Outcome::Accepted { rejected, .. } => rejected.min(samples),
+                    Outcome::TooLarge { .. } if part.len() > 1 => {
+                        waiting.extend(halves(part, known));
+                        continue;
+                    }
+                    Outcome::Unavailable { .. } if can_repeat => return false,
+                    _ => samples,
+                };
+                self.metrics.late.add(samples - rejected);
+                self.metrics.late_rejected.add(rejected);
+            }
+            true
+        };
+        let sending: Vec<_> = requests.iter().map(|request| send(*request)).collect();
+        join_all(sending).await.into_iter().all(|is_done| is_done)
     }
 
     pub(super) fn report_failure(&self, reason: &str) {
@@ -169,7 +203,8 @@ impl Sender {
         let body = Bytes::from(encode_write_request(series, self.target.version));
         let mut backoff = Backoff::outgoing();
         loop {
-            let outcome = self.target.client.send(body.clone(), count_samples(series)).await;
+            let outcome =
+                self.target.client.send(&self.tenant, body.clone(), count_samples(series)).await;
             let Outcome::Unavailable { cause, retry_after, .. } = outcome else { return outcome };
             self.report_failure(&outcome.log_text());
             if *known == Known::Nothing && matches!(cause, Cause::Connection | Cause::Busy) {
@@ -197,6 +232,7 @@ impl Sender {
             *logged = Some(Instant::now());
             warn!(
                 target_name = self.target.name,
+                tenant = %self.tenant,
                 "remote write to a target has a problem: {problem}"
             );
         }

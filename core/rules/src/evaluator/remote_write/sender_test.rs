@@ -39,7 +39,7 @@ struct Receiver {
 
 #[async_trait]
 impl RemoteWriteClient for Receiver {
-    async fn send(&self, body: Bytes, _samples: u64) -> Outcome {
+    async fn send(&self, _: &Tenant, body: Bytes, _samples: u64) -> Outcome {
         *self.requests.lock() += 1;
         let account = Access::default().account(&Tenant::default());
         let checks = SeriesChecks::new(&account, &Limits::default(), NOW, Duration::MAX);
@@ -108,7 +108,7 @@ fn start(kind: Kind, bad: impl IntoIterator<Item = usize>) -> (Sender, Arc<Recei
         Arc::new(Receiver { kind, bad: Mutex::new(bad.collect()), ..Receiver::default() });
     let target = RemoteWriteTarget {
         name: "other".into(),
-        tenant: Tenant::default(),
+        tenant: None,
         selectors: Vec::new(),
         version: Version::One,
         delay: Duration::ZERO,
@@ -116,7 +116,7 @@ fn start(kind: Kind, bad: impl IntoIterator<Item = usize>) -> (Sender, Arc<Recei
         resend: Duration::ZERO,
         client: receiver.clone(),
     };
-    (Sender::new(target, Arc::default()), receiver)
+    (Sender::new(target, Tenant::default(), Arc::default()), receiver)
 }
 
 /// Sends two samples of each series, and returns the number of requests that this took.

@@ -21,32 +21,57 @@ use crate::cluster::remote_write_target::{RemoteWriteTarget, TargetPosition};
 use crate::definition::Rule;
 use crate::evaluation::Lane;
 use crate::evaluator::context::Context;
+use crate::evaluator::late_pace::LatePace;
 use crate::evaluator::outages;
 use crate::evaluator::readiness::Delay;
 use crate::evaluator::role::Deposed;
 
 /// How often samples are sent. Data is read this long after it was found to be complete, so that
 /// all replicas have it.
-const SEND_EVERY: Duration = Duration::from_secs(10);
+pub(super) const SEND_EVERY: Duration = Duration::from_secs(10);
 /// The longest range of time that is read at once.
-const MAX_CHUNK: Millis = Millis::from_mins(10);
+pub(super) const MAX_CHUNK: Millis = Millis::from_mins(10);
 /// The length at which a time range with too many samples for one read is no longer halved.
-const MIN_CHUNK: Millis = Millis::SECOND;
+pub(super) const MIN_CHUNK: Millis = Millis::SECOND;
 /// If a time range that was sent had fewer samples than this, the next one is twice as long.
-const SMALL_CHUNK_SAMPLES: usize = 250_000;
-const REQUEST_SAMPLES: usize = 2000;
+pub(super) const SMALL_CHUNK_SAMPLES: usize = 250_000;
+pub(super) const REQUEST_SAMPLES: usize = 2000;
 /// The number of requests in a round, which are sent at the same time.
-const ROUND_REQUESTS: usize = 4;
+pub(super) const ROUND_REQUESTS: usize = 4;
+/// How far the saved position may fall behind while there is nothing to send.
+const MAX_UNSAVED: Millis = Millis::from_mins(5);
 
 pub(crate) struct TargetTask {
-    context: Arc<Context>,
-    sender: Sender,
+    pub(super) context: Arc<Context>,
+    pub(super) sender: Sender,
     key: Key,
-    position: TargetPosition,
+    pub(super) position: TargetPosition,
+    /// The time up to which the saved position says that samples were sent.
+    saved_until: Timestamp,
     /// The ends of the time ranges that were sent once and wait to be sent a second time
     /// (`resend`), each with the time at which it was sent.
     unsettled: VecDeque<(Instant, Timestamp)>,
     chunk_length: Millis,
+    pub(super) late_pace: LatePace,
+    pub(super) is_sending_late: bool,
+    pub(super) late_chunk_length: Millis,
+    /// How often the first late samples that wait have been sent.
+    pub(super) late_attempts: u32,
+}
+
+/// Which of a target's series are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Included {
+    All,
+    /// The series with stored samples, without the counters that are made of deltas.
+    Stored,
+}
+
+/// The targets that get the series of a tenant.
+pub(crate) fn targets_of(context: &Context) -> impl Iterator<Item = &RemoteWriteTarget> {
+    let exists = context.rules.catalogue().has_tenant(&context.tenant);
+    let targets = context.rules.options.remote_write.iter();
+    targets.filter(move |target| target.takes(&context.tenant, exists))
 }
 
 impl TargetTask {
@@ -55,7 +80,7 @@ impl TargetTask {
         context: Arc<Context>,
         target: RemoteWriteTarget,
     ) -> Result<(), Deposed> {
-        let key = Kind::Target.key(&target.tenant, &target.name);
+        let key = Kind::Target.key(&context.tenant, &target.name);
         let saved = context
             .rules
             .cluster
@@ -69,26 +94,46 @@ impl TargetTask {
             chunk: None,
             settled_until: now,
             abandoned_until: now,
+            late: None,
         });
-        let metrics = Arc::new(TargetMetrics::default());
-        metrics.sent_until_ms.set(position.sent_until.as_ms() as u64);
-        context.metrics.targets.lock().insert(target.name.clone(), metrics.clone());
-        let sender = Sender::new(target, metrics);
-        let unsettled = VecDeque::new();
-        let mut task =
-            TargetTask { context, sender, key, position, unsettled, chunk_length: Millis::MINUTE };
+        let tenant = context.tenant.clone();
+        let metrics = {
+            let mut targets = context.metrics.targets.lock();
+            let metrics: &Arc<TargetMetrics> = targets.entry(target.name.clone()).or_default();
+            metrics.sent_until.lock().insert(tenant.clone(), position.sent_until);
+            Arc::clone(metrics)
+        };
+        let mut task = TargetTask {
+            context,
+            sender: Sender::new(target, tenant, metrics),
+            key,
+            saved_until: position.sent_until,
+            position,
+            unsettled: VecDeque::new(),
+            chunk_length: Millis::MINUTE,
+            late_pace: LatePace::default(),
+            is_sending_late: true,
+            late_chunk_length: Millis::MINUTE,
+            late_attempts: 0,
+        };
         if !task.sender.target.resend.is_zero() {
             task.position.sent_until = task.position.settled_until;
             task.position.chunk = None;
         }
+        task.find_late_periods().await;
         task.save().await?;
-        loop {
+        while targets_of(&task.context).any(|target| target.name == task.sender.target.name) {
             task.return_from_the_future();
             let complete = task.complete_until().await;
             sleep(SEND_EVERY).await;
             let Some((until, late_edges)) = complete else { continue };
+            task.find_late_periods().await;
             while task.position.sent_until < until && task.send_chunk(until, &late_edges).await? {}
+            task.send_late_samples().await?;
         }
+        // The tenant was deleted.
+        task.sender.metrics.sent_until.lock().remove(&task.context.tenant);
+        task.context.role.save([(task.key, None)].into()).await
     }
 
     /// Resets the target's position to the present if it lies in the future, because the cluster's
@@ -103,6 +148,7 @@ impl TargetTask {
                 chunk: None,
                 settled_until: sent_until,
                 abandoned_until: now,
+                late: self.position.late.take(),
             };
             self.unsettled.clear();
         }
@@ -119,7 +165,7 @@ impl TargetTask {
         }
         let loaded = context.tenant_rules();
         let now = context.now();
-        let healing = context.rules.healing(&target.tenant);
+        let healing = context.rules.healing(&context.tenant);
         let unhealed = outages::unhealed(context, &healing);
         let mut limits = Vec::new();
         for scheduled in &loaded.groups {
@@ -134,10 +180,10 @@ impl TargetTask {
             }
         }
         let is_awaited = |edge: &&EdgeWatermark| {
-            let views = context.rules.views(&target.tenant);
+            let views = context.rules.views(&context.tenant);
             let feeds = |matchers: &Vec<_>| {
                 let selector = Selector::new(matchers, &views);
-                !FedSeries::select(&edge.feed, &target.tenant, &selector).is_empty()
+                !FedSeries::select(&edge.feed, &context.tenant, &selector).is_empty()
             };
             Delay::for_edge(edge, &freshness) != Delay::Late || target.selectors.iter().any(feeds)
         };
@@ -171,7 +217,7 @@ impl TargetTask {
             .chunk
             .clone()
             .unwrap_or((until.min(sent_until + self.chunk_length), None));
-        let mut series = match self.read(sent_until, end, late_edges).await {
+        let mut series = match self.read(sent_until, end, late_edges, Included::All).await {
             Ok(series) => series,
             Err(SourceError::TooMuch(_)) if end - sent_until > MIN_CHUNK => {
                 self.chunk_length = (end - sent_until) / 2;
@@ -207,19 +253,23 @@ impl TargetTask {
         }
         self.advance_to(end);
         self.settle(late_edges).await;
-        self.save().await.map(|()| true)
+        if !series.is_empty() || end - self.saved_until >= MAX_UNSAVED {
+            self.save().await?;
+        }
+        Ok(true)
     }
 
     /// The samples with `start < time <= end`, in the order of their labels.
-    async fn read(
+    pub(super) async fn read(
         &self,
         start: Timestamp,
         end: Timestamp,
         late_edges: &BTreeSet<EdgeId>,
+        included: Included,
     ) -> Result<Vec<SeriesPoints>, SourceError> {
-        let RemoteWriteTarget { tenant, name, .. } = &self.sender.target;
-        let read = Box::pin(self.read_selectors(start, end, late_edges));
-        self.context.read(&Lane::built_in(tenant), name, read).await
+        let read = Box::pin(self.read_selectors(start, end, late_edges, included));
+        let lane = Lane::built_in(&self.context.tenant);
+        self.context.read(&lane, &self.sender.target.name, read).await
     }
 
     async fn read_selectors(
@@ -227,6 +277,7 @@ impl TargetTask {
         start: Timestamp,
         end: Timestamp,
         late_edges: &BTreeSet<EdgeId>,
+        included: Included,
     ) -> Result<Vec<SeriesPoints>, SourceError> {
         let limit = self.context.rules.options.max_points;
         let mut points = 0;
@@ -235,7 +286,7 @@ impl TargetTask {
         let mut by_labels = BTreeMap::new();
         for matchers in &self.sender.target.selectors {
             let selection = Selection {
-                tenant: self.sender.target.tenant.clone(),
+                tenant: self.context.tenant.clone(),
                 matchers: matchers.clone(),
                 start,
                 end,
@@ -254,6 +305,10 @@ impl TargetTask {
             // As in queries, a span metric hides stored samples with the same labels.
             found.series.sort_by_key(|series| series.complete_to.is_some());
             for series in found.series {
+                if included == Included::Stored && series.complete_to.is_some() {
+                    by_labels.remove(&series.labels);
+                    continue;
+                }
                 let points: Vec<_> = series.points().collect();
                 by_labels.insert(series.labels, points);
             }
@@ -264,7 +319,7 @@ impl TargetTask {
     fn advance_to(&mut self, sent_until: Timestamp) {
         self.position.sent_until = sent_until;
         self.position.chunk = None;
-        self.sender.metrics.sent_until_ms.set(sent_until.as_ms() as u64);
+        self.sender.metrics.sent_until.lock().insert(self.context.tenant.clone(), sent_until);
         self.unsettled.push_back((Instant::now(), sent_until));
     }
 
@@ -278,7 +333,7 @@ impl TargetTask {
             let read = if resend.is_zero() {
                 Ok(Vec::new())
             } else {
-                self.read(self.position.settled_until, end, late_edges).await
+                self.read(self.position.settled_until, end, late_edges, Included::All).await
             };
             match read {
                 Ok(series) => {
@@ -303,7 +358,8 @@ impl TargetTask {
         .await;
     }
 
-    async fn save(&self) -> Result<(), Deposed> {
+    pub(super) async fn save(&mut self) -> Result<(), Deposed> {
+        self.saved_until = self.position.sent_until;
         self.context.role.save([(self.key.clone(), Some(pack(&self.position)))].into()).await
     }
 }
@@ -314,13 +370,12 @@ impl TargetTask {
 pub(crate) async fn forget_removed_targets(context: Arc<Context>) -> Result<(), Deposed> {
     loop {
         let tenant = &context.tenant;
-        let targets = &context.rules.options.remote_write;
         let mut removed = DocumentChanges::new();
         for (name, saved) in Kind::Target.named(&context.rules.cluster.rule_states().states, tenant)
         {
             let is_recent =
                 |position: TargetPosition| position.sent_until > context.now() - Millis::DAY;
-            if !targets.iter().any(|target| target.tenant == *tenant && target.name == name)
+            if !targets_of(&context).any(|target| target.name == name)
                 && !unpack(saved).is_ok_and(is_recent)
             {
                 removed.insert(Kind::Target.key(tenant, name), None);
