@@ -49,6 +49,9 @@ pub const RARE_PATHS: &[&str] = &[
     "gives up its leaderships and edges",
     "so the core uses the cluster time",
     "data folder has gone back in time",
+    "again with the late data of an edge",
+    "late data is healed",
+    "has replaced a dead one",
     "the result of a query was checked",
     "the result of a rule was checked",
 ];

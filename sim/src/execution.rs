@@ -6,11 +6,11 @@ use tokio::time::{Instant, sleep};
 use tributary_time::Millis;
 
 use crate::clock::now;
-use crate::plan::Plan;
+use crate::plan::{Fault, Plan};
 use crate::scale::Scale;
 use crate::scripts::Script;
 use crate::trace::Trace;
-use crate::{coverage, entropy, scenario};
+use crate::{alerts, coverage, entropy, scenario};
 
 /// The limit on the simulated time of a simulation. One that takes longer is stuck.
 const LONGEST: Duration = Duration::from_secs(1200);
@@ -37,12 +37,17 @@ pub fn run(seed: u64, simulation: Simulation, print: bool) -> bool {
             Simulation::Script(script) => (script.plan)().duration,
             _ => Duration::ZERO,
         };
-        world.set_time_limit(extra + LONGEST);
+        let has_alerts =
+            matches!(&simulation, Simulation::Scenario(plan) if plan.has(Fault::Alerts));
+        world.set_time_limit(extra + if has_alerts { alerts::LONGEST } else { LONGEST });
         let is_good = world.block_on(async move {
             coverage::install();
             let trace = Trace::new(print);
             let began = Instant::now();
             let verdict = match simulation {
+                Simulation::Scenario(plan) if has_alerts => {
+                    Box::pin(alerts::run(*plan, trace.clone())).await
+                }
                 Simulation::Scenario(plan) => Box::pin(scenario::run(*plan, trace.clone())).await,
                 Simulation::Scale(scale) => Box::pin(scale.measure(trace.clone())).await,
                 Simulation::Script(script) => Box::pin(script.run(trace.clone())).await,

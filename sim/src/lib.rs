@@ -1,4 +1,4 @@
-//! Runs two edges and one to six cores in a deterministic simulation.
+//! Runs two to four edges and one to six cores in a deterministic simulation.
 //!
 //! ```text
 //!  clients ─▶ edge north ─┐  QUIC: loss, outages  ┌▶ core: Raft groups, store on its disk
@@ -16,6 +16,7 @@
 
 #![cfg(madsim)]
 
+mod alerts;
 mod bucket;
 mod bug;
 mod clients;

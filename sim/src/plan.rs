@@ -66,7 +66,37 @@ pub enum Fault {
     LastingFaults,
     /// The firewall of an edge blocks UDP, for a while or for good
     Firewalls,
+    /// The seed runs the scenario for rules and alerts. Only that has the following faults
+    Alerts,
+    /// A client keeps its data for minutes, or always sends some of it late
+    ClientQueues,
+    /// The broker of an edge's Kafka source is down
+    BrokerOutages,
+    /// An edge loses its disk, and is replaced or never returns
+    DeadEdges,
+    /// The data of a site is late by 12 to 25 minutes
+    LongBacklogs,
+    /// The rules are edited
+    RuleEdits,
 }
+
+/// The faults that only the scenario for alerts has.
+const ONLY_WITH_ALERTS: [Fault; 6] = [
+    Fault::Alerts,
+    Fault::ClientQueues,
+    Fault::BrokerOutages,
+    Fault::DeadEdges,
+    Fault::LongBacklogs,
+    Fault::RuleEdits,
+];
+/// The faults that both scenarios have.
+const ALSO_WITH_ALERTS: [Fault; 5] = [
+    Fault::PacketLoss,
+    Fault::Partitions,
+    Fault::EdgeCrashes,
+    Fault::CoreCrashes,
+    Fault::Firewalls,
+];
 
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -122,7 +152,7 @@ impl Plan {
                 Fault::JournalDamage | Fault::ObjectLosses | Fault::MajorityLosses => {
                     pick(&[0, 3, 3, 3, 3, 3])
                 }
-                Fault::Disasters | Fault::ShardLosses => pick(&[0, 3, 3]),
+                Fault::Disasters | Fault::ShardLosses | Fault::Alerts => pick(&[0, 3, 3]),
                 _ => pick(&[0, 1, 2, 3]),
             };
             if draw < share { Some((*fault, pick(&[1, 2, 4]))) } else { None }
@@ -176,6 +206,16 @@ impl Plan {
     /// Makes the plan consistent, once its faults are chosen.
     #[must_use]
     pub fn reconciled(mut self) -> Self {
+        if self.has(Fault::Alerts) {
+            self.faults.retain(|fault, _| {
+                ONLY_WITH_ALERTS.contains(fault) || ALSO_WITH_ALERTS.contains(fault)
+            });
+            // It runs for ten times as long, and its clients retry for longer.
+            let dedup_window = Duration::from_secs(600);
+            let shards = self.shards.min(4);
+            return Plan { shards, dedup_window, backup_every_s: 0, replace_after_s: 0, ..self };
+        }
+        self.faults.retain(|fault, _| !ONLY_WITH_ALERTS.contains(fault));
         let backup_faults =
             [Fault::BucketOutages, Fault::ShardLosses, Fault::Disasters, Fault::ObjectLosses];
         if self.backup_every_s == 0 && backup_faults.iter().any(|fault| self.has(*fault)) {

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use madsim::rand::{Rng, thread_rng};
+use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tributary_access::Access;
 use tributary_core::{CopyStatus, LocalCopy};
 use tributary_disk::DataDir;
@@ -39,6 +41,7 @@ use crate::disk::SimDisk;
 use crate::invariants;
 use crate::network::EdgeNetwork;
 use crate::oracle::{FUTURE_S, LATENESS_S};
+use crate::plan::Fault;
 use crate::random::{between, one_of, pause};
 
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
@@ -60,6 +63,8 @@ pub(crate) struct EdgeNode {
     pub(crate) clock: SteppingClock,
     pub(crate) destination: Arc<SimDestination>,
     pub(crate) site: Arc<Site>,
+    /// The time since which the edge's Kafka source is down, in a plan with broker outages.
+    pub(crate) source_down_since: Arc<Mutex<Option<Instant>>>,
 }
 
 /// The handles that clients use while one process of an edge is running.
@@ -87,6 +92,7 @@ struct EdgeSetup {
     region: &'static str,
     destination: Option<Arc<SimDestination>>,
     site: Arc<Site>,
+    source_down_since: Arc<Mutex<Option<Instant>>>,
 }
 
 impl EdgeNode {
@@ -106,6 +112,7 @@ impl EdgeNode {
         let destination = Arc::<SimDestination>::default();
         let forwards = number.is_multiple_of(2);
         let site = Site::new(clock.clone());
+        let source_down_since = Arc::<Mutex<_>>::default();
         let setup = EdgeSetup {
             surroundings,
             token,
@@ -113,6 +120,7 @@ impl EdgeNode {
             region,
             destination: forwards.then(|| destination.clone()),
             site: site.clone(),
+            source_down_since: source_down_since.clone(),
         };
         let [high, low] = number.to_be_bytes();
         let machine = Machine::new(
@@ -124,7 +132,7 @@ impl EdgeNode {
             }),
         );
         machine.come_up();
-        EdgeNode { machine, region, clock, destination, site }
+        EdgeNode { machine, region, clock, destination, site, source_down_since }
     }
 
     /// The transport of the link, if that is connected.
@@ -180,6 +188,11 @@ impl EdgeSetup {
             Edge::open(options.clone(), fresh, files.clone(), clock.clone(), shards.clone())
                 .await?;
         let producer = ProducerId { edge: handle.id(), boot };
+        if self.surroundings.plan.has(Fault::BrokerOutages) {
+            let down_since = self.source_down_since.clone();
+            let complete_at = move || Some(down_since.lock().unwrap_or_else(Instant::now));
+            handle.start_sources(vec![(Tenant::default(), Box::new(complete_at))]);
+        }
         let (forwarder, to_forwarder) =
             Box::pin(self.open_forwarder(files.clone(), access.clone())).await?;
         let sampling = SamplerOptions {
@@ -282,9 +295,12 @@ impl EdgeSetup {
     }
 
     fn options(&self) -> Options {
+        // The scenario for alerts has days of history.
+        let max_age_s =
+            if self.surroundings.plan.has(Fault::Alerts) { 5 * 86_400 } else { LATENESS_S };
         let config = Config {
             external: Labels::from_pairs([("region", self.region)]),
-            max_span_age: Duration::from_secs(LATENESS_S),
+            max_span_age: Duration::from_secs(max_age_s),
             max_span_ahead: Duration::from_secs(FUTURE_S),
             ..Config::default()
         };

@@ -3,6 +3,7 @@
 
 use thiserror::Error;
 
+mod alerts_end_as_if_on_time;
 mod backup_has_all;
 mod edges;
 mod losses_are_reported;
@@ -15,6 +16,7 @@ mod rules_run_once;
 mod shards;
 mod stays_live;
 
+pub(crate) use alerts_end_as_if_on_time::alerts_end_as_if_on_time;
 pub(crate) use backup_has_all::backup_has_all;
 pub(crate) use edges::acked_is_forwarded::acked_is_forwarded;
 pub(crate) use edges::at_most_once::at_most_once;

@@ -46,12 +46,16 @@ pub(crate) struct SimAlertmanager {
     sender: String,
 }
 
-struct ReceivedAlert {
-    name: String,
+#[derive(Clone)]
+pub(super) struct ReceivedAlert {
+    pub(super) name: String,
     tenant: String,
-    starts: Timestamp,
-    ends: Timestamp,
-    is_resolved: bool,
+    pub(super) service: String,
+    pub(super) starts: Timestamp,
+    pub(super) ends: Timestamp,
+    pub(super) is_resolved: bool,
+    pub(super) is_past: bool,
+    pub(super) received_at: Timestamp,
 }
 
 impl SimAlertmanager {
@@ -60,6 +64,10 @@ impl SimAlertmanager {
         let received = self.received.lock();
         let latest = received.iter().rfind(|alert| alert.name == name);
         latest.is_some_and(|alert| (alert.starts..alert.ends).contains(&now()))
+    }
+
+    pub(super) fn received(&self) -> Vec<ReceivedAlert> {
+        self.received.lock().clone()
     }
 
     pub(crate) fn has_received(&self, name: &str) -> bool {
@@ -107,12 +115,17 @@ impl AlertmanagerClient for SimAlertmanager {
         for alert in serde_json::from_slice::<Vec<Value>>(&body).expect("a list of alerts") {
             let time =
                 |field: &str| alert[field].as_str().and_then(rfc3339::parse).expect("a time");
-            let starts = time("startsAt");
-            let ends = time("endsAt");
-            let name = alert["labels"]["alertname"].as_str().expect("a name").to_owned();
-            let tenant = alert["labels"]["tenant"].as_str().unwrap_or("default").to_owned();
-            let is_resolved = ends <= now();
-            received.push(ReceivedAlert { name, tenant, starts, ends, is_resolved });
+            let label = |name: &str| alert["labels"][name].as_str();
+            received.push(ReceivedAlert {
+                name: label("alertname").expect("a name").into(),
+                tenant: label("tenant").unwrap_or("default").into(),
+                service: label("service_name").unwrap_or_default().into(),
+                starts: time("startsAt"),
+                ends: time("endsAt"),
+                is_resolved: time("endsAt") <= now(),
+                is_past: label("past").is_some(),
+                received_at: now(),
+            });
         }
         if received.len().is_multiple_of(LOSES_RESPONSE_EVERY) {
             Outcome::unavailable(Cause::Connection, "the response is lost")

@@ -1,4 +1,4 @@
-//! The scenario that every seed runs.
+//! The scenario that most seeds run. The others run that of `alerts`.
 //!
 //! Clients send to two edges all the time. Each fault of the seed's plan has a loop of its own, so
 //! the faults overlap. When their time is over, the cluster has to heal by itself, and queries have
@@ -152,6 +152,12 @@ async fn inject(world: &World, fault: Fault) -> Result<(), Violation> {
         Fault::ObjectLosses => backups::lose_object(world).await,
         // These last for the whole scenario, or come after it.
         Fault::PacketLoss | Fault::ShortCertificates | Fault::Rules | Fault::LastingFaults => {}
+        Fault::Alerts
+        | Fault::ClientQueues
+        | Fault::BrokerOutages
+        | Fault::DeadEdges
+        | Fault::LongBacklogs
+        | Fault::RuleEdits => unreachable!("only the scenario for alerts has it"),
     }
     Ok(())
 }

@@ -138,7 +138,7 @@ impl Cores {
         self.apply_rules(name, text).await;
     }
 
-    pub(super) async fn apply_rules(&self, name: &str, text: String) {
+    pub(crate) async fn apply_rules(&self, name: &str, text: String) {
         self.retry(|core| {
             let file = FileChange { name: format!("{name}.yml"), text: text.clone() };
             async move { core.rules.apply(&Tenant::default(), Author::Operator, vec![file]).await }

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use madsim::rand::seq::SliceRandom;
 use madsim::rand::{Rng, thread_rng};
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span};
-use tributary_model::Tenant;
+use tributary_model::{StatusCode, Tenant};
 use tributary_oracle::WINDOW_MS;
+use tributary_time::Timestamp;
 use tributary_traffic::otlp::{self, encode_traces, integer, resource_spans, status, text};
 
 use crate::clock::{LONGEST_STEP_S, now_ns};
@@ -48,20 +49,37 @@ pub(crate) fn request(number: usize) -> SentRequest {
 
 /// A request with one ordinary span of each service, which ends now.
 pub(crate) fn plain_request(services: &[String]) -> Bytes {
-    let spans = services.iter().map(|service| SentSpan {
+    let spans = services.iter().map(|service| plain_span(service, now_ns(), None));
+    encode(&spans.collect::<Vec<_>>())
+}
+
+/// A request with ordinary spans of one service, which all end at the same time.
+pub(crate) fn requests_ending_at(
+    service: &str,
+    end: Timestamp,
+    healthy: u64,
+    failed: u64,
+) -> Bytes {
+    let end_ns = end.as_ms() as u64 * 1_000_000;
+    let status = |number| (number >= healthy).then_some(StatusCode::Error as i32);
+    let spans = (0..healthy + failed).map(|number| plain_span(service, end_ns, status(number)));
+    encode(&spans.collect::<Vec<_>>())
+}
+
+fn plain_span(service: &str, end_ns: u64, status: Option<i32>) -> SentSpan {
+    SentSpan {
         tenant: Tenant::default(),
-        service: service.clone(),
+        service: service.into(),
         name: NAMES[0].into(),
         kind: 2,
-        status: None,
-        start_ns: now_ns() - SECOND_NS,
-        end_ns: now_ns(),
+        status,
+        start_ns: end_ns - SECOND_NS,
+        end_ns,
         limits: Limits::Within,
         calls: 1,
         pod: None,
         tokens: None,
-    });
-    encode(&spans.collect::<Vec<_>>())
+    }
 }
 
 fn span(tenant: &Tenant) -> SentSpan {
