@@ -17,6 +17,7 @@ from testing.benchmarks.scenarios.company import (
     recording_rules,
     refusals,
     sizes,
+    stragglers,
     views,
 )
 from testing.benchmarks.scenarios.company.data_set import DATA_SETS
@@ -40,6 +41,7 @@ PARTS = {
     "midnight": midnight.measure,
     "explosion": explosion.measure,
     "fortnight": fortnight.measure,
+    "stragglers": stragglers.measure,
 }
 
 

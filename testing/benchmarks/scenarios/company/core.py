@@ -117,13 +117,13 @@ class Core(Server):
         return self.data_set.command("spans", *addresses, f"--progress={self.progress}", *flags)
 
     @contextlib.contextmanager
-    def traffic(self, speed):
+    def traffic(self, speed, *sender_flags):
         """Starts the nodes, and sends the missing spans. Those of the present follow until the block ends."""
         self.restart()
         self.ctl("clock", "confirm")  # Kept data would otherwise expire as of the run that has left it.
         self.start_edges()
         announce(f"Sending {self.now() - self.sent_until():.0f} seconds of spans; the log is {self.log}")
-        command, log = self.sender_command(f"--speed={speed}"), self.directory / "sender.log"
+        command, log = self.sender_command(f"--speed={speed}", *sender_flags), self.directory / "sender.log"
         with processes.background(command, log, env=os.environ | self.environment) as self.sender:
             self.await_steady_state()
             yield self

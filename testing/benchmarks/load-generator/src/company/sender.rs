@@ -17,6 +17,7 @@ use tributary_traffic::company::{Traffic, request};
 use crate::load::ExportOutcome;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+const LATE_SECONDS: u32 = 60;
 
 #[derive(Args)]
 pub struct SendOptions {
@@ -35,6 +36,9 @@ pub struct SendOptions {
     /// The seconds that are sent at the same time, each on a connection of its own
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
     in_flight: u32,
+    /// Sends one span in this many a minute late
+    #[arg(long, value_parser = value_parser!(u32).range(1..))]
+    late_one_in: Option<u32>,
 }
 
 /// Sends up to the last second, or until SIGTERM. It finishes the current second unless a receiver
@@ -50,7 +54,7 @@ pub async fn send(traffic: &Traffic, options: &SendOptions) -> anyhow::Result<()
     let began = Instant::now();
     for second in (first..options.until).step_by(options.in_flight as usize) {
         let next = second.saturating_add(options.in_flight).min(options.until);
-        let bodies = (second..next).flat_map(|second| bodies(traffic, second));
+        let bodies = (second..next).flat_map(|second| bodies(traffic, second, options.late_one_in));
         let mut unsent: Vec<_> = channels.iter().zip(bodies).collect();
         let end = SystemTime::UNIX_EPOCH + Duration::from_secs(next.into());
         let is_over_at = Instant::now() + end.duration_since(SystemTime::now()).unwrap_or_default();
@@ -72,10 +76,18 @@ pub async fn send(traffic: &Traffic, options: &SendOptions) -> anyhow::Result<()
 }
 
 /// The request of each region.
-fn bodies(traffic: &Traffic, second: u32) -> Vec<Body> {
+fn bodies(traffic: &Traffic, second: u32, late_one_in: Option<u32>) -> Vec<Body> {
     let company = &traffic.company;
     let mut by_region = vec![Vec::new(); company.regions as usize];
-    for span in traffic.spans(second) {
+    let is_late = |index: &u32| late_one_in.is_some_and(|one_in| index.is_multiple_of(one_in));
+    let mut spans: Vec<_> = (0..).zip(traffic.spans(second)).collect();
+    spans.retain(|(index, _)| !is_late(index));
+    if late_one_in.is_some() {
+        spans.extend(
+            (0..).zip(traffic.spans(second - LATE_SECONDS)).filter(|(index, _)| is_late(index)),
+        );
+    }
+    for (_, span) in spans {
         by_region[company.region(span.instance) as usize].push(span);
     }
     by_region.into_iter().map(|spans| Body::new(&request(company, spans), None)).collect()
