@@ -65,6 +65,8 @@ pub struct Source {
     /// Set if one low part of a result's series is enough to make the result low, as with `min(x)`, or
     /// to cause it, as with `count(x == 0)`. It has the labels that tell these parts apart.
     pub parts: Option<Grouping>,
+    /// How many of the `parts` have to be low: 4 for `count(x == 0) > 3`.
+    pub needed_parts: u64,
 }
 
 /// A callback that returns the lineage of the series that a selector reads, if recording rules
@@ -195,6 +197,7 @@ impl Lineage {
         for source in &mut self.sources {
             if std::mem::take(&mut source.is_tested_for_being_low) {
                 source.parts = None;
+                source.needed_parts = 1;
             }
         }
         self
@@ -227,10 +230,16 @@ impl Lineage {
         let key = |source: &Source| {
             let matchers: Vec<_> = source.matchers.iter().map(Matcher::to_string).collect();
             let Source {
-                shared, can_mislead, is_tested_for_being_low, recorded_labels, parts, ..
+                shared,
+                can_mislead,
+                is_tested_for_being_low,
+                recorded_labels,
+                parts,
+                needed_parts,
+                ..
             } = source;
             format!(
-                "{matchers:?} {shared:?} {can_mislead} {is_tested_for_being_low} {recorded_labels:?} {parts:?}"
+                "{matchers:?} {shared:?} {can_mislead} {is_tested_for_being_low} {recorded_labels:?} {parts:?} {needed_parts}"
             )
         };
         let mut known = BTreeSet::new();
@@ -302,6 +311,7 @@ fn every_series(matchers: Vec<Matcher>) -> Source {
         shared: Grouping::Without(Vec::new()),
         recorded_labels: Vec::new(),
         parts: None,
+        needed_parts: 1,
     }
 }
 
@@ -438,12 +448,14 @@ fn binary(
         }
         BinaryOp::Trim(_) => (left.lineage.bias, false),
     };
-    if let BinaryOp::Comparison(op) = op
-        && !is_test_for_any(op, left.constant, right.constant)
-    {
-        // One part is not enough for `count(x == 0) > 3`.
-        for source in left.lineage.sources.iter_mut().chain(&mut right.lineage.sources) {
-            source.parts.take_if(|_| source.is_tested_for_being_low);
+    if let BinaryOp::Comparison(op) = op {
+        let least = least_count(op, left.constant, right.constant);
+        let sources = left.lineage.sources.iter_mut().chain(&mut right.lineage.sources);
+        for source in sources.filter(|source| source.is_tested_for_being_low) {
+            match least {
+                Some(least) => source.needed_parts = source.needed_parts.max(least),
+                None => source.parts = None,
+            }
         }
     }
     if can_mislead && let BinaryOp::Comparison(op) = op {
@@ -474,15 +486,17 @@ fn binary(
     Operand { lineage, is_scalar, constant: None }
 }
 
-/// Whether a comparison with these constant operands holds for a count of one.
-fn is_test_for_any(op: Comparison, left: Option<f64>, right: Option<f64>) -> bool {
-    matches!(
-        (left, op, right),
-        (_, Comparison::Greater | Comparison::NotEqual, Some(0.0))
-            | (_, Comparison::GreaterOrEqual, Some(1.0))
-            | (Some(0.0), Comparison::Less | Comparison::NotEqual, _)
-            | (Some(1.0), Comparison::LessOrEqual, _)
-    )
+/// The least count from which on a comparison with these constant operands holds, if there is one.
+fn least_count(op: Comparison, left: Option<f64>, right: Option<f64>) -> Option<u64> {
+    use Comparison::*;
+
+    let whole = |constant: f64| (constant.fract() == 0.0).then_some(constant as u64);
+    match (left, op, right) {
+        (_, NotEqual, Some(0.0)) | (Some(0.0), NotEqual, _) => Some(1),
+        (_, Greater, Some(bound)) | (Some(bound), Less, _) => Some(whole(bound)?.saturating_add(1)),
+        (_, GreaterOrEqual, Some(bound)) | (Some(bound), LessOrEqual, _) => whole(bound),
+        _ => None,
+    }
 }
 
 fn bias_of_arithmetic(op: Arithmetic, left: &Operand, right: &Operand) -> Bias {

@@ -25,13 +25,13 @@ use tributary_reader::{ENVIRONMENTS, LE, Reader, SILENCE, Selector, listing_matc
 use tributary_selection::{MatchOp, Matcher};
 use tributary_time::{Millis, Timestamp};
 
+use super::Inputs;
 use super::alert::Alert;
 use super::error::EvaluationError;
 use super::expander::Expander;
 use super::missing::{LowTest, MissingData};
 use super::querier::{RuleQuery, is_temporary};
 use super::results::Results;
-use super::{Inputs, LOOKBACK};
 use crate::definition::{Alerting, Rule};
 use crate::duration::format_duration;
 
@@ -42,6 +42,8 @@ const MAX_NAMED_SERVICES: usize = 100;
 const MAX_REPEATED_QUERIES: usize = 16;
 /// The interval at which a week of spans is read again for the same alerts.
 const SILENCE_CHECK_INTERVAL: Millis = Millis::from_mins(5);
+/// The time without spans after which a part counts towards the 4 that `count(x == 0) > 3` needs.
+const STOPPED: Millis = Millis::from_mins(5);
 
 /// The examination of a rule's alerts at one timestamp.
 pub(super) struct SilenceCheck<'a> {
@@ -191,7 +193,8 @@ impl SilenceCheck<'_> {
             tested.remove(LE);
             // A service whose series had ended before the alert began has not caused it.
             let began = alerts.iter().map(|alert| alert.active_at).min().unwrap_or(inputs.time);
-            range = range.min((inputs.now() - began + idle + LOOKBACK).max(idle));
+            let lookback = Millis::from_duration(inputs.querier.engine.options().lookback);
+            range = range.min((inputs.now() - began + idle + lookback).max(idle));
         } else {
             let services = services_of(&alerts, &shared, naming);
             let present = keys(having_spans(&shared, &counter, &services, idle)).await?;
@@ -206,10 +209,20 @@ impl SilenceCheck<'_> {
         let services = services_of(&alerts, &shared, naming);
         let calls = [Matcher::equal(METRIC_NAME, &naming.calls)];
         let earlier = having_spans(&(&tested | &service_labels), &counter, &services, range);
-        let running = having_spans(&service_labels, &calls, &services, idle);
-        // Services or environments that are tested together all have to be silent.
-        let retired = format!("{earlier} and on ({}) {running}", listed(&service_labels));
-        let silent = keys(format!("{earlier} unless on ({}) ({retired})", listed(&tested))).await?;
+        let without_spans_for = |time| {
+            let running = having_spans(&service_labels, &calls, &services, time);
+            // Services or environments that are tested together all have to be silent.
+            let retired = format!("{earlier} and on ({}) {running}", listed(&service_labels));
+            format!("{earlier} unless on ({}) ({retired})", listed(&tested))
+        };
+        let mut silent = keys(without_spans_for(idle)).await?;
+        if source.parts.is_some() && source.needed_parts > 1 {
+            // The series of the parts end one after the other.
+            let parts = format!("count by ({}) ({})", listed(&tested), without_spans_for(STOPPED));
+            let needed = source.needed_parts;
+            let enough = format!("count by ({}) ({parts}) >= {needed}", listed(&shared));
+            silent = &silent & &keys(enough).await?;
+        }
         alerts.retain(|alert| silent.contains(&key(&alert.labels)));
         Ok(Findings { with_spans, silent: alerts })
     }

@@ -92,6 +92,22 @@ async fn alert_that_any_service_can_cause_goes_on_while_one_is_silent() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn alert_on_a_number_of_silent_services_goes_on_while_enough_are_silent() {
+    let mut world = start("{ alert: Two, expr: 'count(requests == 0) > 1' }").await;
+    for end_s in (STOP_S..5200).step_by(20) {
+        world.until(end_s + 3).await;
+        let has_mail = !(900..4800).contains(&end_s);
+        let spans = |service, fast| Spans { service, end_s, fast, slow: 0, failed: 0 };
+        world.deliver(1, [spans("pay", 1), spans("mail", has_mail.into())], end_s).await;
+    }
+    expect![[r#"
+        1043 firing Two
+        4823 resolved Two
+    "#]]
+    .assert_eq(&world.pages());
+}
+
+#[tokio::test(start_paused = true)]
 async fn alert_on_the_results_of_hundreds_of_rules_goes_on() {
     let recording = |service: &str| {
         let rate = format!("sum(rate({CALLS}{{service_name=\"{service}\"}}[2m]))");
