@@ -35,13 +35,22 @@ const MARGIN: Millis = Millis::from_secs(30);
 
 #[derive(Default)]
 pub(in crate::evaluator) struct Healer {
-    /// For each edge with a recorded outage that has caught up again, the time at which it did.
-    back_since: BTreeMap<EdgeId, Timestamp>,
-    /// For each late edge with a recorded outage, its watermark and the time since which it has that one.
-    watermarks: BTreeMap<EdgeId, (Timestamp, Timestamp)>,
-    /// For each such edge, the time at which its backlog has begun to arrive.
-    arriving_since: BTreeMap<EdgeId, Timestamp>,
+    /// The progress of each edge with a recorded outage.
+    edges: BTreeMap<EdgeId, Progress>,
     last_order: Backfill,
+}
+
+#[derive(Clone, Copy)]
+enum Progress {
+    Late {
+        watermark: Timestamp,
+        /// When the watermark has last changed.
+        moved_at: Timestamp,
+        /// When the backlog has begun to arrive.
+        arriving_since: Option<Timestamp>,
+    },
+    /// The edge has caught up at this time.
+    Back(Timestamp),
 }
 
 impl Healer {
@@ -122,36 +131,61 @@ impl Healer {
         now: Timestamp,
     ) -> Outages {
         let mut due = Outages::new();
-        self.arriving_since.retain(|edge, _| late.contains_key(edge));
-        self.watermarks.retain(|edge, (watermark, _)| late.get(edge) == Some(watermark));
-        outages.retain(|edge, from| match late.get(edge) {
-            Some(&watermark) => {
-                self.back_since.remove(edge);
+        let before = std::mem::take(&mut self.edges);
+        for (&edge, from) in &mut *outages {
+            let progress = Progress::after(before.get(&edge), late.get(&edge).copied(), *from, now);
+            if progress.is_due(*from, now) && !has_to_wait(edge) {
+                due.insert(edge, *from);
+                let Progress::Late { watermark, .. } = progress else { continue };
+                *from = watermark;
+            }
+            self.edges.insert(edge, progress);
+        }
+        outages.retain(|edge, _| self.edges.contains_key(edge));
+        due
+    }
+}
+
+impl Progress {
+    /// `watermark` is that of an edge that is still late, and `from` the start of its outage.
+    fn after(
+        before: Option<&Progress>,
+        watermark: Option<Timestamp>,
+        from: Timestamp,
+        now: Timestamp,
+    ) -> Self {
+        let Some(watermark) = watermark else {
+            return match before {
+                Some(back @ Progress::Back(_)) => *back,
+                _ => Progress::Back(now),
+            };
+        };
+        let arriving = (watermark > from).then_some(now);
+        match before {
+            Some(&Progress::Late { watermark: last, moved_at, arriving_since }) => Progress::Late {
+                watermark,
+                moved_at: if last == watermark { moved_at } else { now },
+                arriving_since: arriving_since.or(arriving),
+            },
+            _ => Progress::Late { watermark, moved_at: now, arriving_since: arriving },
+        }
+    }
+
+    /// Whether the data that has arrived for an outage that began at `from` has to be healed now.
+    fn is_due(self, from: Timestamp, now: Timestamp) -> bool {
+        match self {
+            Progress::Back(since) => !(Millis::ZERO..SETTLE).contains(&(now - since)),
+            Progress::Late { watermark, moved_at, arriving_since } => {
                 // Each backfill goes to the present. So while a backlog arrives, the next one is at
                 // most half as long.
                 let missing = now.saturating_since(watermark);
-                let is_large = watermark.saturating_since(*from) >= missing.max(MIN_PART);
-                let (_, since) = *self.watermarks.entry(*edge).or_insert((watermark, now));
+                let is_large = watermark.saturating_since(from) >= missing.max(MIN_PART);
+                let has_stopped = now - moved_at >= STILL;
                 // A backlog that arrives quickly needs only one healing.
-                let has_lasted = watermark > *from
-                    && now - *self.arriving_since.entry(*edge).or_insert(now) >= SETTLE;
-                let has_stopped = now - since >= STILL;
-                if has_lasted && (is_large || has_stopped) && !has_to_wait(*edge) {
-                    due.insert(*edge, std::mem::replace(from, watermark));
-                }
-                true
+                let has_lasted = arriving_since.is_some_and(|since| now - since >= SETTLE);
+                watermark > from && has_lasted && (is_large || has_stopped)
             }
-            None => {
-                let since = *self.back_since.entry(*edge).or_insert(now);
-                let stays = (Millis::ZERO..SETTLE).contains(&(now - since)) || has_to_wait(*edge);
-                if !stays {
-                    self.back_since.remove(edge);
-                    due.insert(*edge, *from);
-                }
-                stays
-            }
-        });
-        due
+        }
     }
 }
 
