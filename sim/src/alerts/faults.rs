@@ -16,7 +16,7 @@ use crate::random::{any_of, between, fault_time, one_in, one_of, pause};
 
 /// The time during which new faults of sites begin.
 const FAULTS_FOR: Duration = Duration::from_secs(5 * 60);
-const OF_SITES: [Fault; 5] = [
+const SITE_FAULTS: [Fault; 5] = [
     Fault::Partitions,
     Fault::EdgeCrashes,
     Fault::Firewalls,
@@ -28,11 +28,11 @@ const OF_SITES: [Fault; 5] = [
 pub(super) async fn inject(story: &Story) {
     let plan = &story.cores.surroundings.plan;
     let (_, disturbed) = story.sites.split_last().expect("there are sites");
-    let of_sites = join_all(disturbed.iter().map(|site| disturb(story, site)));
+    let site_faults = join_all(disturbed.iter().map(|site| disturb(story, site)));
     let mut is_over = false;
-    let mut of_sites = Box::pin(of_sites);
+    let mut site_faults = Box::pin(site_faults);
     while !is_over {
-        let of_cores = async {
+        let core_fault = async {
             pause(20_000..150_000).await;
             match any_of(
                 [Fault::CoreCrashes, Fault::RuleEdits].into_iter().filter(|own| plan.has(*own)),
@@ -42,12 +42,12 @@ pub(super) async fn inject(story: &Story) {
                 None => {}
             }
         };
-        tokio::pin!(of_cores);
+        tokio::pin!(core_fault);
         tokio::select! {
-            () = &mut of_cores => {}
-            _ = &mut of_sites => {
+            () = &mut core_fault => {}
+            _ = &mut site_faults => {
                 is_over = true;
-                of_cores.await;
+                core_fault.await;
             }
         }
     }
@@ -72,7 +72,7 @@ async fn disturb(story: &Story, site: &Site) {
         let length = Duration::from_secs(between(one_of([5..40, 40..200])));
         let is_possible =
             |fault: &Fault| plan.has(*fault) && (*fault != Fault::BrokerOutages || site.has_source);
-        match any_of(OF_SITES.into_iter().filter(is_possible)) {
+        match any_of(SITE_FAULTS.into_iter().filter(is_possible)) {
             Some(Fault::Partitions) => cut_off(story, site, length).await,
             Some(Fault::EdgeCrashes) => crash_edge(story, site, length).await,
             Some(Fault::Firewalls) => block_udp(story, site, length).await,

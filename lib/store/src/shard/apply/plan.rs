@@ -142,7 +142,7 @@ impl StateChange {
         let read = match message {
             _ if context.is_skipped => Ok(HeadBatch::default()),
             ProducerMessage::Batch(batch) => {
-                let lateness = Lateness::of_edge(producer.edge, last_watermark, received);
+                let lateness = Lateness::for_edge(producer.edge, last_watermark, received);
                 self.read_batch(context, batch, received, lateness)
             }
             ProducerMessage::Exemplars { payload, .. } => read_exemplars(context, payload),
@@ -190,7 +190,7 @@ impl StateChange {
                 let is_correction = matches!(write, RuleWrite::Corrections(_));
                 // A correction is the consequence of late data, and none itself.
                 let lateness =
-                    Lateness::of_evaluator(if is_correction { Timestamp::MAX } else { received });
+                    Lateness::for_evaluator(if is_correction { Timestamp::MAX } else { received });
                 let read = self.read_payload(context, payload, received, lateness);
                 let shard = context.shard;
                 let mut batch = read.map_err(|reason| ProposeError::Malformed { shard, reason })?;

@@ -32,8 +32,8 @@ pub(crate) struct Lateness {
 
 impl Lateness {
     /// `watermark` is that of the producer before this batch.
-    pub(crate) fn of_edge(edge: EdgeId, watermark: Timestamp, received: Timestamp) -> Self {
-        let lateness = Lateness::of_evaluator(received);
+    pub(crate) fn for_edge(edge: EdgeId, watermark: Timestamp, received: Timestamp) -> Self {
+        let lateness = Lateness::for_evaluator(received);
         Lateness {
             edge: Some(edge),
             // Rules wait for a watermark beyond their timestamp, so the window that ends at the
@@ -44,7 +44,7 @@ impl Lateness {
         }
     }
 
-    pub(crate) fn of_evaluator(received: Timestamp) -> Self {
+    pub(crate) fn for_evaluator(received: Timestamp) -> Self {
         let mut lateness = Lateness {
             edge: None,
             received: (received < Timestamp::MAX).then_some(received),
