@@ -33,6 +33,8 @@ pub struct Alert {
     /// The last timestamp at which the rule's query has returned the alert. Only an alert on too
     /// little traffic has it.
     pub(crate) last_found_at: Option<Timestamp>,
+    /// The time since which the alert goes on only because data is missing. It is not saved.
+    pub(crate) held_since: Option<Timestamp>,
     /// When this evaluator last sent the alert. `None` if it has not been sent since its last
     /// change.
     pub(crate) sent_at: Option<Timestamp>,
@@ -62,6 +64,7 @@ impl Alert {
             active_at,
             keep_firing_since: None,
             last_found_at: None,
+            held_since: None,
             sent_at: None,
         }
     }
@@ -74,10 +77,22 @@ impl Alert {
         now: Timestamp,
     ) -> Self {
         labels.remove(METRIC_NAME);
-        let active_at = Timestamp::from_ms((value * 1000.0) as i64);
-        let mut alert = Alert::new(labels, Labels::default(), f64::NAN, active_at);
+        let mut alert = Alert::new(labels, Labels::default(), f64::NAN, start_in_sample(value));
         alert.advance_with_result(rule, now);
         alert
+    }
+
+    /// Returns the alert as it would be if it had ended at this time. `None` unless it fires.
+    pub(crate) fn ended_at(self, resolved_at: Timestamp) -> Option<Self> {
+        let AlertPhase::Firing { fired_at } = self.phase else { return None };
+        Some(Alert { phase: AlertPhase::Resolved { fired_at, resolved_at }, ..self })
+    }
+
+    /// Makes this a new alert, which the rule's query has first returned at `now`.
+    pub(crate) fn restart(&mut self, rule: &Alerting, now: Timestamp) {
+        self.active_at = now;
+        self.phase = AlertPhase::Pending;
+        self.advance_with_result(rule, now);
     }
 
     /// The value as Prometheus's API writes it.
@@ -139,7 +154,9 @@ impl Alert {
             AlertPhase::Resolved { resolved_at, .. } => {
                 return now - resolved_at <= RESOLVED_KEPT;
             }
-            _ if is_held => {}
+            _ if is_held => {
+                self.held_since.get_or_insert(now);
+            }
             AlertPhase::Pending => return false,
             AlertPhase::Firing { fired_at } => {
                 if now - *self.keep_firing_since.get_or_insert(now) >= rule.keep_firing {
@@ -153,6 +170,7 @@ impl Alert {
 
     fn advance_with_result(&mut self, rule: &Alerting, now: Timestamp) {
         self.keep_firing_since = None;
+        self.held_since = None;
         // A firing alert becomes pending again if its rule gets a longer `for`.
         if now - self.active_at < rule.pending {
             self.phase = AlertPhase::Pending;
@@ -161,6 +179,11 @@ impl Alert {
             self.phase = AlertPhase::Firing { fired_at: now };
         }
     }
+}
+
+/// The time at which an alert has become pending, from a value of its series `ALERTS_FOR_STATE`.
+pub(crate) fn start_in_sample(value: f64) -> Timestamp {
+    Timestamp::from_ms((value * 1000.0) as i64)
 }
 
 /// Advances the alerts of a rule to the next timestamp. `found` has the alerts that the rule's

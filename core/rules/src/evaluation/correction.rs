@@ -22,7 +22,7 @@ const MAX_PAST_ALERTS: usize = 1000;
 
 /// The changes to a rule's alerts that result from evaluating it again with data that has arrived
 /// late.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Correction {
     /// The alerts that have already ended, and that did not fire in the original evaluation because
     /// their data was missing.
@@ -31,7 +31,7 @@ pub(crate) struct Correction {
     pub(crate) present: Option<PresentAlerts>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct PresentAlerts {
     /// The time of the last evaluation, including the rule group's query offset.
     pub(crate) time: Timestamp,
@@ -43,9 +43,9 @@ pub(crate) struct PresentAlerts {
 impl Correction {
     /// Applies the correction to the alerts of a rule. Missed alerts that had ended by `since` are
     /// not sent in hindsight.
-    pub(crate) fn apply(self, state: &mut RuleState, since: Timestamp, now: Timestamp) {
+    pub(crate) fn apply(mut self, state: &mut RuleState, since: Timestamp, now: Timestamp) {
         if let Some(present) = self.present {
-            present.apply(&mut state.alerts, now);
+            present.apply(&mut state.alerts, &mut self.past, now);
         }
         let known = state.alerts.iter().filter(|alert| alert.labels.get(PAST).is_some()).count();
         let past = self.past.into_iter().filter_map(|alert| as_past(alert, since, now));
@@ -57,11 +57,17 @@ impl Correction {
 }
 
 impl PresentAlerts {
-    fn apply(self, alerts: &mut Vec<Alert>, now: Timestamp) {
+    fn apply(self, alerts: &mut Vec<Alert>, past: &mut Vec<Alert>, now: Timestamp) {
         let mut correct: BTreeMap<_, _> =
             self.active.into_iter().map(|active| (active.0.labels.clone(), active)).collect();
         for alert in alerts.iter_mut().filter(|alert| alert.state().is_some()) {
             match (correct.remove(&alert.labels), alert.phase) {
+                // Nothing shows that the missed alert has lasted until this one began.
+                (Some((missed @ Alert { held_since: Some(end), .. }, false)), _)
+                    if alert.active_at > end =>
+                {
+                    past.extend(missed.ended_at(end));
+                }
                 (Some((correct, _)), phase) => {
                     alert.active_at = alert.active_at.min(correct.active_at);
                     if phase == AlertPhase::Pending {

@@ -10,6 +10,7 @@ use tributary_selection::Matcher;
 use tributary_time::{Millis, Timestamp};
 
 use super::alert::Alert;
+use crate::definition::RuleGroup;
 
 /// For how long after its watermark a late edge keeps alerts from firing and from being resolved.
 const EDGE_HOLD: Millis = Millis::DAY;
@@ -70,9 +71,10 @@ impl MissingData {
     }
 
     /// Whether an alert that the rule no longer finds stays as it is, because data is missing. An
-    /// alert that began more than `margin` after an edge's last data has not come from that
-    /// edge.
-    pub(super) fn holds(&self, alert: &Alert, time: Timestamp, margin: Millis) -> bool {
+    /// alert that began later than the first evaluation after an edge's last data has not come from
+    /// that edge.
+    pub(crate) fn holds(&self, alert: &Alert, time: Timestamp, group: &RuleGroup) -> bool {
+        let margin = group.interval + group.query_offset;
         let may_come_from = |edge: &LateEdge| {
             alert.active_at < edge.watermark.saturating_add(edge.reach + margin)
                 && edge.sources(&alert.labels).next().is_some()

@@ -22,10 +22,10 @@ use futures::{StreamExt, stream};
 use tokio::time::Instant;
 use tributary_model::{Labels, SampleValue};
 use tributary_query::Sample;
-use tributary_time::{Millis, Timestamp};
+use tributary_time::Timestamp;
 
-pub(crate) use self::alert::name_late_edges;
 pub use self::alert::{Alert, AlertPhase};
+pub(crate) use self::alert::{name_late_edges, start_in_sample};
 use self::budget::Charge;
 pub(crate) use self::budget::RuleBudget;
 pub(crate) use self::correction::{Correction, PresentAlerts};
@@ -53,8 +53,6 @@ use crate::template::External;
 const MAX_ALERTS: usize = 10_000;
 /// The most warnings of its query that a rule keeps.
 const MAX_WARNINGS: usize = 3;
-/// For how long a query finds the last sample of a stored series.
-pub(crate) const LOOKBACK: Millis = Millis::from_mins(5);
 
 /// The state that a rule group carries from one timestamp to the next.
 #[derive(Default)]
@@ -246,8 +244,7 @@ impl Inputs<'_> {
             let missing = self.missing_of(rule);
             let mut current =
                 by_labels(current.into_iter().map(|alert| (alert.labels.clone(), alert)))?;
-            let margin = self.group.interval + self.group.query_offset;
-            let is_held = |alert: &Alert| missing.holds(alert, self.time, margin);
+            let is_held = |alert: &Alert| missing.holds(alert, self.time, self.group);
             if let Some(test) = &missing.low_test {
                 for alert in current.values_mut() {
                     alert.last_found_at = Some(self.time);

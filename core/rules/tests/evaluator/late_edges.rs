@@ -20,6 +20,10 @@ const NEVER: Range<i64> = 0..0;
 struct Story {
     cut: Range<i64>,
     failures: Vec<(&'static str, Range<i64>)>,
+    /// When the edge 2 is back for a moment during the cut, and the watermark that it reaches then.
+    partial_s: Option<(i64, i64)>,
+    /// When `pay` fails at the edge 1 too.
+    sibling_failure: Range<i64>,
     /// By how many seconds the edge 2 is always behind.
     lag_s: i64,
     /// When the core restarts.
@@ -79,10 +83,15 @@ impl Story {
                     .any(|(failing, at)| *failing == service && at.contains(&end_s));
                 Spans { service, end_s, fast: 10, slow: 0, failed: fails.into() }
             };
-            world.deliver(1, [spans("cart")], end_s).await;
+            let failed = self.sibling_failure.contains(&end_s).into();
+            let sibling = Spans { service: "pay", end_s, fast: 0, slow: 0, failed };
+            world.deliver(1, [spans("cart"), sibling], end_s).await;
             waiting.extend(["pay", "mail"].map(spans));
-            if !self.cut.contains(&end_s) {
-                let watermark_s = end_s - self.lag_s;
+            let watermark_s = match self.partial_s {
+                Some((at_s, watermark_s)) if at_s == end_s => Some(watermark_s),
+                _ => (!self.cut.contains(&end_s)).then_some(end_s - self.lag_s),
+            };
+            if let Some(watermark_s) = watermark_s {
                 let due: Vec<_> =
                     waiting.extract_if(.., |spans| spans.end_s <= watermark_s).collect();
                 world.deliver(2, due, watermark_s).await;
@@ -94,8 +103,8 @@ impl Story {
     /// Returns the pages, after it has compared all results with those of the same story without
     /// the network partition.
     async fn heals(&self, until_s: i64) -> String {
-        let Story { failures, more_groups, .. } = self.clone();
-        let undisturbed = Story { failures, more_groups, ..Story::default() };
+        let Story { failures, sibling_failure, more_groups, .. } = self.clone();
+        let undisturbed = Story { failures, sibling_failure, more_groups, ..Story::default() };
         let expected =
             Box::pin(undisturbed.run(until_s)).await.values(ALL_RESULTS, until_s - 30).await;
         let world = Box::pin(self.run(until_s)).await;
@@ -156,6 +165,40 @@ async fn failure_during_the_cut_is_notified_once_as_past_and_one_that_lasts_fire
         1983 resolved Failing 2024-10-04T00:10:20Z pay
     "#]]
     .assert_eq(&story.heals(2000).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn alert_that_a_partial_backlog_has_raised_hides_no_later_failure() {
+    let failures = vec![("pay", 550..820), ("pay", 950..1150)];
+    let story =
+        Story { failures, cut: 400..1300, partial_s: Some((1000, 800)), ..Story::default() };
+    expect![[r#"
+        510 firing TributarySiteCutOff warning
+        1024 firing Failing pay
+        1304 resolved TributarySiteCutOff warning
+        1324 firing Failing 2024-10-04T00:17:50Z pay
+        1324 resolved Failing pay
+    "#]]
+    .assert_eq(&story.heals(1400).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failure_at_the_end_of_a_partial_backlog_is_notified_although_a_later_one_has_paged() {
+    let story = Story {
+        failures: vec![("pay", 550..820)],
+        sibling_failure: 950..1300,
+        cut: 400..1300,
+        partial_s: Some((1150, 800)),
+        ..Story::default()
+    };
+    expect![[r#"
+        510 firing TributarySiteCutOff warning
+        1083 firing Failing pay
+        1174 firing Failing 2024-10-04T00:11:10Z pay
+        1304 resolved TributarySiteCutOff warning
+        1363 resolved Failing pay
+    "#]]
+    .assert_eq(&story.heals(1500).await);
 }
 
 #[tokio::test(start_paused = true)]

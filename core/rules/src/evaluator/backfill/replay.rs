@@ -12,12 +12,16 @@ use super::samples::Samples;
 use crate::cluster::backfill::UnsentAlerts;
 use crate::definition::{ALERTS_FOR_STATE, Alerting, Rule};
 use crate::evaluation::{
-    Alert, AlertPhase, EvaluationError, Inputs, PresentAlerts, Results, is_stale, name_late_edges,
+    Alert, EvaluationError, Inputs, MissingData, PresentAlerts, Results, is_stale, name_late_edges,
+    start_in_sample,
 };
 
 /// The most bytes of past alerts that one chunk reports. Further ones show only in `ALERTS`, since a
 /// rule whose alerts flap can have new ones at each timestamp.
 const MAX_MISSED_BYTES: usize = 16 << 20;
+
+/// The labels and the value of each result of a rule's query.
+type FoundByTime<'a> = BTreeMap<Timestamp, Vec<(&'a Labels, f64)>>;
 
 /// The alerts that a backfill carries from one chunk of a rule to the next.
 #[derive(Clone, Default)]
@@ -47,6 +51,8 @@ pub(super) struct Chunk<'a> {
     pub(super) from: Timestamp,
     /// The alerts whose stored series an earlier attempt of this healing has written.
     pub(super) unsent: &'a UnsentAlerts,
+    /// The edges whose outages are healed.
+    pub(super) outages: &'a MissingData,
     /// Whether another rule may write a series.
     pub(super) is_shared: &'a (dyn Fn(&Labels) -> bool + Sync),
 }
@@ -62,33 +68,13 @@ impl Replay {
     ) -> Result<Samples, EvaluationError> {
         let Steps { start, end, step } = chunk.steps;
         let found = chunk.found_by_time();
-        let advance = async |alerts: &mut Vec<Alert>, time| {
-            let found: Vec<_> = found
-                .get(&time)
-                .into_iter()
-                .flatten()
-                .map(|&(labels, value)| Sample::float(labels.clone(), time, value))
-                .collect();
-            let inputs = Inputs { time, ..chunk.inputs };
-            let charge = &mut inputs.querier.budget.charge_for_alerts();
-            inputs
-                .advance_alerts(
-                    chunk.rule,
-                    chunk.alerting,
-                    &found,
-                    alerts,
-                    charge,
-                    &Results::default(),
-                )
-                .await
-        };
         let is_first_chunk = self.alerts.is_none();
         let mut alerts = match self.alerts.take() {
             Some(alerts) => alerts,
             None => {
-                let mut found = Vec::new();
-                advance(&mut found, start).await?;
-                chunk.first_alerts(&found)
+                let mut first_found = Vec::new();
+                chunk.advance(&found, &mut first_found, start).await?;
+                chunk.first_alerts(&first_found)
             }
         };
         let mut samples = Samples::new();
@@ -97,21 +83,13 @@ impl Replay {
         for time in
             (start.as_ms()..=end.as_ms()).step_by(step.as_ms() as usize).map(Timestamp::from_ms)
         {
+            let held = self.missed_and_held(&alerts);
             if time > start {
-                advance(&mut alerts, time).await?;
+                chunk.advance(&found, &mut alerts, time).await?;
             }
-            if time < chunk.from {
-                // An alert from the first timestamp may have been in its `keep_firing_for` already.
-                let has_ended = |alert: &mut Alert| {
-                    alert.keep_firing_since.is_some()
-                        && chunk.stored_value(&alert.series_in_state("firing"), time).is_none()
-                };
-                for alert in alerts.extract_if(.., has_ended) {
-                    self.fired.remove(&alert.labels);
-                }
-            }
-            let ended = alerts.extract_if(.., |alert| alert.state().is_none());
-            for alert in ended.filter(|alert| !self.fired.remove(&alert.labels)) {
+            let mut ended = self.take_ended(chunk, &mut alerts, time);
+            ended.extend(chunk.end_held(held, &mut alerts, time));
+            for alert in ended {
                 missed_bytes += bytes(&alert);
                 if missed_bytes <= MAX_MISSED_BYTES {
                     missed.push(alert);
@@ -121,11 +99,10 @@ impl Replay {
             let is_original = is_first_chunk || time > start;
             for alert in &alerts {
                 let own = alert.samples();
-                let is_from_healing = || chunk.unsent.get(&unsent_key(alert)) >= Some(&time);
-                if alert.is_firing()
-                    && is_original
-                    && chunk.is_stored_soon(&own[0].0, time)
-                    && (chunk.unsent.is_empty() || !is_from_healing())
+                if is_original
+                    && alert.is_firing()
+                    && !self.fired.contains(&alert.labels)
+                    && chunk.has_fired(alert, &own, time)
                 {
                     self.fired.insert(alert.labels.clone());
                 }
@@ -143,6 +120,33 @@ impl Replay {
         Ok(samples)
     }
 
+    /// The alerts that have been missed so far, and that go on only because an edge is still late.
+    fn missed_and_held(&self, alerts: &[Alert]) -> Vec<Alert> {
+        let held = alerts.iter().filter(|alert| alert.held_since.is_some());
+        held.filter(|alert| !self.fired.contains(&alert.labels)).cloned().collect()
+    }
+
+    /// Removes the alerts that have ended at a timestamp, and returns those that were missed.
+    fn take_ended(
+        &mut self,
+        chunk: &Chunk<'_>,
+        alerts: &mut Vec<Alert>,
+        time: Timestamp,
+    ) -> Vec<Alert> {
+        if time < chunk.from {
+            // An alert from the first timestamp may have been in its `keep_firing_for` already.
+            let has_ended = |alert: &mut Alert| {
+                alert.keep_firing_since.is_some()
+                    && chunk.stored_value(&alert.series_in_state("firing"), time).is_none()
+            };
+            for alert in alerts.extract_if(.., has_ended) {
+                self.fired.remove(&alert.labels);
+            }
+        }
+        let ended = alerts.extract_if(.., |alert| alert.state().is_none());
+        ended.filter(|alert| !self.fired.remove(&alert.labels)).collect()
+    }
+
     /// The keys of the alerts that fire, and have been missed so far.
     pub(super) fn unsent(&self) -> impl Iterator<Item = u64> {
         let firing = self.alerts.iter().flatten().filter(|alert| alert.is_firing());
@@ -153,11 +157,7 @@ impl Replay {
     pub(super) fn end(&mut self, time: Timestamp) -> Vec<Alert> {
         let Replay { alerts, fired } = std::mem::take(self);
         let missed = alerts.into_iter().flatten().filter(|alert| !fired.contains(&alert.labels));
-        let ended = missed.filter_map(|alert| {
-            let AlertPhase::Firing { fired_at } = alert.phase else { return None };
-            Some(Alert { phase: AlertPhase::Resolved { fired_at, resolved_at: time }, ..alert })
-        });
-        ended.collect()
+        missed.filter_map(|alert| alert.ended_at(time)).collect()
     }
 
     /// The alerts that are active at the end of the replay. `time` is the time of its last
@@ -176,7 +176,52 @@ fn unsent_key(alert: &Alert) -> u64 {
 }
 
 impl Chunk<'_> {
-    fn found_by_time(&self) -> BTreeMap<Timestamp, Vec<(&Labels, f64)>> {
+    async fn advance(
+        &self,
+        found: &FoundByTime<'_>,
+        alerts: &mut Vec<Alert>,
+        time: Timestamp,
+    ) -> Result<(), EvaluationError> {
+        let found = found.get(&time).into_iter().flatten();
+        let found: Vec<_> =
+            found.map(|&(labels, value)| Sample::float(labels.clone(), time, value)).collect();
+        let inputs = Inputs { time, ..self.inputs };
+        let charge = &mut inputs.querier.budget.charge_for_alerts();
+        let results = &Results::default();
+        inputs.advance_alerts(self.rule, self.alerting, &found, alerts, charge, results).await
+    }
+
+    /// Ends those of the missed alerts that were `held` before a timestamp, and that the query has
+    /// returned again at it. Nothing shows that they have lasted in between, and the notification of the
+    /// new failure must not count as theirs.
+    fn end_held(&self, held: Vec<Alert>, alerts: &mut [Alert], time: Timestamp) -> Vec<Alert> {
+        let end = |old: Alert| {
+            let index = alerts.binary_search_by(|alert| alert.labels.cmp(&old.labels)).ok()?;
+            let found = Some(&mut alerts[index]).filter(|alert| alert.held_since.is_none())?;
+            found.restart(self.alerting, time + self.inputs.group.query_offset);
+            let held_since = old.held_since?;
+            old.ended_at(held_since)
+        };
+        held.into_iter().filter_map(end).collect()
+    }
+
+    /// Whether the stored series show that a firing alert was notified at this time. `samples` are its
+    /// own of `ALERTS` and `ALERTS_FOR_STATE`.
+    fn has_fired(&self, alert: &Alert, samples: &[(Labels, f64)], time: Timestamp) -> bool {
+        let [(firing, _), (for_state, active_s)] = samples else { return false };
+        let is_from_healing =
+            || !self.unsent.is_empty() && self.unsent.get(&unsent_key(alert)) >= Some(&time);
+        // An earlier alert that was held during the outage says nothing about this failure.
+        let is_from_held_alert = |stored_active_s: f64| {
+            let stored = || Alert { active_at: start_in_sample(stored_active_s), ..alert.clone() };
+            stored_active_s < *active_s && self.outages.holds(&stored(), time, self.inputs.group)
+        };
+        self.is_stored_soon(firing, time)
+            && !is_from_healing()
+            && !self.stored_value(for_state, time).is_some_and(is_from_held_alert)
+    }
+
+    fn found_by_time(&self) -> FoundByTime<'_> {
         let mut by_time = BTreeMap::<_, Vec<_>>::new();
         for series in self.found {
             let histograms = series.histograms.iter().map(|(time, _)| (*time, f64::NAN));

@@ -22,7 +22,7 @@ use crate::cluster::backfill::{Backfill, UnsentAlerts};
 use crate::cluster::scheduled_group::ScheduledGroup;
 use crate::definition::{ALERT_STATE, ALERTS_FOR_STATE, Rule};
 use crate::evaluation::{
-    Alert, AlertPhase, Correction, Gap, Inputs, LOOKBACK, MissingData, Oversized, Points, Querier,
+    Alert, AlertPhase, Correction, Gap, Inputs, MissingData, Oversized, Points, Querier,
 };
 use crate::evaluator::context::{Context, GroupChange};
 use crate::evaluator::outages;
@@ -86,7 +86,8 @@ impl Purpose {
         let late =
             edges.iter().map(|edge| outages::late_edge(context, edge, scheduled, version.rule()));
         let has_shift = inputs.samples_delay > Millis::ZERO && !scheduled.is_built_in();
-        let shift = inputs.samples_delay.min(LOOKBACK) + scheduled.group.interval;
+        let lookback = Millis::from_duration(context.resources.engine.options().lookback);
+        let shift = inputs.samples_delay.min(lookback) + scheduled.group.interval;
         Purpose {
             from: order.from,
             heals: order.heals(),
@@ -185,7 +186,7 @@ impl<'a> RuleFill<'a> {
                 let is_shared = &|labels: &Labels| self.is_shared(labels);
                 let found = &found[..];
                 let stored = &draft.stored;
-                let Purpose { from, shift, ref unsent, .. } = self.purpose;
+                let Purpose { from, shift, ref unsent, ref outages, .. } = self.purpose;
                 let chunk = Chunk {
                     rule,
                     alerting,
@@ -196,6 +197,7 @@ impl<'a> RuleFill<'a> {
                     shift,
                     from,
                     unsent,
+                    outages,
                     is_shared,
                 };
                 draft.replay.run(&chunk, &mut draft.past).await?

@@ -15,7 +15,7 @@ use crate::cluster::backfill::{Backfill, LateInputs};
 use crate::cluster::document::{Kind, pack, unpack};
 use crate::cluster::pauses::Pauses;
 use crate::cluster::scheduled_group::ScheduledGroup;
-use crate::evaluation::{Gap, LOOKBACK};
+use crate::evaluation::Gap;
 use crate::evaluator::context::{Context, GroupChange};
 use crate::evaluator::late_pace::LatePace;
 use crate::evaluator::role::Deposed;
@@ -34,7 +34,7 @@ pub(super) struct LateDataHealer {
     pace: LatePace,
     /// The data that has been read since the last healing, if it is young enough for one.
     recent: Gathered,
-    /// The same for older data.
+    /// The data that is too old for a healing. It is listed as gaps.
     old: Gathered,
 }
 
@@ -183,14 +183,16 @@ impl Gathered {
     ) {
         let Some((from, last)) = self.bounds else { return };
         let loaded = context.tenant_rules();
+        let lookback = Millis::from_duration(context.resources.engine.options().lookback);
         let mut reaches = BTreeMap::new();
         for scheduled in loaded.in_order_of_inputs() {
-            let of_inputs =
+            let inputs_reach =
                 scheduled.inputs.iter().filter_map(|key| reaches.get(key).copied()).max();
-            if of_inputs.is_none() && !self.inputs.affect_group(scheduled) {
+            if inputs_reach.is_none() && !self.inputs.affect_group(scheduled) {
                 continue;
             }
-            let reach = own_reach(scheduled).saturating_add(of_inputs.unwrap_or_default());
+            let reach =
+                own_reach(scheduled, lookback).saturating_add(inputs_reach.unwrap_or_default());
             reaches.insert(scheduled.key.clone(), reach);
             let to = last.saturating_add(reach).min(healed_from(scheduled)).max(last);
             let first = context.rules.versions(scheduled).first_time();
@@ -208,10 +210,10 @@ impl Gathered {
 
 /// For how long data shows in the recorded values of a rule group at most, without the time that it takes
 /// through other rule groups.
-fn own_reach(scheduled: &ScheduledGroup) -> Millis {
+fn own_reach(scheduled: &ScheduledGroup, lookback: Millis) -> Millis {
     let reach = |index: &usize| {
         let rule = Some(&scheduled.group.rules[*index]).filter(|rule| rule.alerting.is_none())?;
-        ParsedQuery::new(&rule.query).and_then(|query| query.reach(LOOKBACK)).ok()
+        ParsedQuery::new(&rule.query).and_then(|query| query.reach(lookback)).ok()
     };
     let stages = scheduled.stages.iter().filter_map(|stage| stage.iter().filter_map(reach).max());
     stages.fold(Millis::ZERO, Millis::saturating_add)
