@@ -62,8 +62,8 @@ pub struct Source {
     shared: Grouping,
     /// The labels that recording rules have given to all results that come from this source.
     recorded_labels: Vec<(String, String)>,
-    /// Set if one low part of a result's series is enough to make the result low, as with `min(x)`, or
-    /// to cause it, as with `count(x == 0)`. It has the labels that tell these parts apart.
+    /// Set if some low parts of a result's series are enough to make the result low, as with `min(x)`,
+    /// or to cause it, as with `count(x == 0)`. It has the labels that tell these parts apart.
     pub parts: Option<Grouping>,
     /// How many of the `parts` have to be low: 4 for `count(x == 0) > 3`.
     pub needed_parts: u64,

@@ -14,6 +14,7 @@ mod querier;
 mod results;
 mod silence;
 mod state;
+mod tested_spans;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

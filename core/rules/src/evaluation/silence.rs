@@ -11,18 +11,17 @@
 //!    condition has ended it, such as `unless maintenance`.
 //!
 //! If any one of several parts can cause the alert, as in `min(requests:rate5m) == 0`, the first two
-//! questions are asked for each part.
+//! questions are asked for each part. If it needs several, as `count(requests:rate5m == 0) > 3` does,
+//! it also goes on while that many parts have no spans.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::timeout;
-use tributary_model::{Labels, METRIC_NAME, Naming, SERVICE_NAMESPACE};
-use tributary_query::source::Grouping;
+use tributary_model::Labels;
 use tributary_query::{ParsedQuery, Source};
-use tributary_reader::{ENVIRONMENTS, LE, Reader, SILENCE, Selector, listing_matcher};
-use tributary_selection::{MatchOp, Matcher};
+use tributary_reader::SILENCE;
 use tributary_time::{Millis, Timestamp};
 
 use super::Inputs;
@@ -32,17 +31,16 @@ use super::expander::Expander;
 use super::missing::{LowTest, MissingData};
 use super::querier::{RuleQuery, is_temporary};
 use super::results::Results;
+use super::tested_spans::TestedSpans;
 use crate::definition::{Alerting, Rule};
-use crate::duration::format_duration;
 
-/// The most services that a query names. For more, it reads all.
-const MAX_NAMED_SERVICES: usize = 100;
 /// How often the rule's query runs again at one timestamp at most. It runs once for all alerts that
 /// have vanished at the same time, beginning with the latest.
 const MAX_REPEATED_QUERIES: usize = 16;
 /// The interval at which a week of spans is read again for the same alerts.
 const SILENCE_CHECK_INTERVAL: Millis = Millis::from_mins(5);
-/// The time without spans after which a part counts towards the 4 that `count(x == 0) > 3` needs.
+/// The time without spans from which a part counts for an alert that needs several. It is shorter than
+/// the hour after which a series ends, since the parts may have stopped one after the other.
 const STOPPED: Millis = Millis::from_mins(5);
 
 /// The examination of a rule's alerts at one timestamp.
@@ -94,12 +92,19 @@ impl SilenceCheck<'_> {
         let Some(stored) = stored else { return Ok(Vec::new()) };
         let mut silent = BTreeMap::new();
         let mut with_spans = BTreeSet::new();
-        for source in &self.test.sources {
-            let findings = self.examine_source(source, &stored.reader, vanished).await?;
+        let reader = &stored.reader;
+        let sources = self.test.sources.iter();
+        let sources: Vec<_> = sources
+            .filter_map(|source| TestedSpans::new(source, reader, self.inputs, vanished))
+            .collect();
+        for spans in &sources {
+            let findings = self.examine_source(spans).await?;
             with_spans.extend(findings.with_spans.into_iter().map(|alert| &alert.labels));
             silent.extend(findings.silent.into_iter().map(|alert| (&alert.labels, alert)));
         }
         silent.retain(|labels, _| !with_spans.contains(labels));
+        let with_parts = self.with_enough_stopped_parts(&sources).await?;
+        silent.extend(with_parts.into_iter().map(|alert| (&alert.labels, alert)));
         let mut silent: Vec<_> = silent.into_values().collect();
         silent.sort_by_key(|alert| Reverse(self.found_at(alert)));
         let by_time: Vec<_> =
@@ -145,86 +150,54 @@ impl SilenceCheck<'_> {
             .is_none_or(|found| found + self.inputs.group.interval >= self.inputs.time)
     }
 
+    /// Whether the spans of the last week have to be read for these alerts at this timestamp.
+    fn is_due(&self, alerts: &[&Alert]) -> bool {
+        let Inputs { time, group, .. } = *self.inputs;
+        let is_check_due = time - time.floor(SILENCE_CHECK_INTERVAL) < group.interval;
+        alerts.iter().any(|alert| is_check_due || self.is_new(alert))
+    }
+
     async fn examine_source<'a>(
         &self,
-        source: &Source,
-        reader: &Reader,
-        alerts: &[&'a Alert],
+        spans: &TestedSpans<'_, 'a>,
     ) -> Result<Findings<'a>, EvaluationError> {
-        let inputs = self.inputs;
-        let mut alerts = alerts.to_vec();
-        alerts.retain(|alert| source.may_yield(&alert.labels));
-        let selector = Selector::new(&source.matchers, &reader.views(&inputs.querier.lane.tenant));
-        if alerts.is_empty() || !selector.reads_spans() {
-            return Ok(Findings::default());
-        }
-        let shared = alerts.iter().copied().flat_map(|alert| source.shared_labels(&alert.labels));
-        let shared: BTreeSet<_> = shared.map(|(name, _)| name).filter(|name| *name != LE).collect();
-        let key = |labels: &Labels| {
-            Labels::from_pairs(labels.iter().filter(|(name, _)| shared.contains(name)))
-        };
-        let keys = async |query: String| {
-            let found = inputs.querier.instant(&Results::default(), &query, inputs.time).await?;
-            let keys = found.iter().map(|sample| key(&sample.labels));
-            Ok::<BTreeSet<_>, EvaluationError>(keys.collect())
-        };
-
-        let naming = selector.naming();
-        let mut counter = source.matchers.clone();
-        if selector.may_have_old_series() || counter.iter().all(|own| own.name() != METRIC_NAME) {
-            // The calls tell the same as their durations, and are no histogram.
-            counter.retain(|matcher| ![METRIC_NAME, LE].contains(&matcher.name()));
-            counter.push(Matcher::equal(METRIC_NAME, &naming.calls));
-        }
-        let idle = Millis::from_duration(reader.idle());
-        let service_labels = [&*naming.service, SERVICE_NAMESPACE].into_iter().chain(ENVIRONMENTS);
-        let service_labels: BTreeSet<_> = service_labels.collect();
-        let mut range = Millis::from_duration(SILENCE);
+        let mut alerts = spans.alerts.clone();
         let mut with_spans = Vec::new();
-        // The labels that tell apart the sets of series which were tested together.
-        let mut tested = shared.clone();
-        if let Some(parts) = &source.parts {
-            match parts {
-                Grouping::By(names) => tested.extend(names.iter().map(String::as_str)),
-                Grouping::Without(_) => {
-                    tested.extend(service_labels.iter().filter(|own| parts.keeps(own)));
-                }
-            }
-            tested.remove(LE);
-            // A service whose series had ended before the alert began has not caused it.
-            let began = alerts.iter().map(|alert| alert.active_at).min().unwrap_or(inputs.time);
-            let lookback = Millis::from_duration(inputs.querier.engine.options().lookback);
-            range = range.min((inputs.now() - began + idle + lookback).max(idle));
-        } else {
-            let services = services_of(&alerts, &shared, naming);
-            let present = keys(having_spans(&shared, &counter, &services, idle)).await?;
-            with_spans.extend(alerts.extract_if(.., |alert| present.contains(&key(&alert.labels))));
+        let parts = spans.source.parts.as_ref().filter(|_| spans.source.needed_parts <= 1);
+        if parts.is_none() {
+            let present = spans.present().await?;
+            with_spans.extend(alerts.extract_if(.., |alert| present.contains(&spans.key(alert))));
         }
-        let last_check = inputs.time.floor(SILENCE_CHECK_INTERVAL);
-        let is_check_due = inputs.time - last_check < inputs.group.interval;
-        if !alerts.iter().any(|alert| is_check_due || self.is_new(alert)) {
-            return Ok(Findings { with_spans, silent: alerts });
+        if self.is_due(&alerts) {
+            let silent = spans.count_silent(&alerts, parts, spans.idle).await?;
+            alerts.retain(|alert| silent.contains_key(&spans.key(alert)));
         }
-
-        let services = services_of(&alerts, &shared, naming);
-        let calls = [Matcher::equal(METRIC_NAME, &naming.calls)];
-        let earlier = having_spans(&(&tested | &service_labels), &counter, &services, range);
-        let without_spans_for = |time| {
-            let running = having_spans(&service_labels, &calls, &services, time);
-            // Services or environments that are tested together all have to be silent.
-            let retired = format!("{earlier} and on ({}) {running}", listed(&service_labels));
-            format!("{earlier} unless on ({}) ({retired})", listed(&tested))
-        };
-        let mut silent = keys(without_spans_for(idle)).await?;
-        if source.parts.is_some() && source.needed_parts > 1 {
-            // The series of the parts end one after the other.
-            let parts = format!("count by ({}) ({})", listed(&tested), without_spans_for(STOPPED));
-            let needed = source.needed_parts;
-            let enough = format!("count by ({}) ({parts}) >= {needed}", listed(&shared));
-            silent = &silent & &keys(enough).await?;
-        }
-        alerts.retain(|alert| silent.contains(&key(&alert.labels)));
         Ok(Findings { with_spans, silent: alerts })
+    }
+
+    /// The alerts that need several low parts, and that have so many without spans in all sources together.
+    async fn with_enough_stopped_parts<'a>(
+        &self,
+        sources: &[TestedSpans<'_, 'a>],
+    ) -> Result<Vec<&'a Alert>, EvaluationError> {
+        let mut stopped = BTreeMap::<&Labels, u64>::new();
+        let mut lasting = Vec::new();
+        for spans in sources {
+            let Source { parts: Some(parts), needed_parts: needed @ 2.., .. } = spans.source else {
+                continue;
+            };
+            if !self.is_due(&spans.alerts) {
+                lasting.extend(&spans.alerts);
+                continue;
+            }
+            let counts = spans.count_silent(&spans.alerts, Some(parts), STOPPED).await?;
+            for &alert in &spans.alerts {
+                let total = stopped.entry(&alert.labels).or_default();
+                *total += counts.get(&spans.key(alert)).copied().unwrap_or_default();
+                lasting.extend((*total >= *needed).then_some(alert));
+            }
+        }
+        Ok(lasting)
     }
 }
 
@@ -240,30 +213,4 @@ pub(super) fn warning(alerts: &[Alert], missing: &MissingData, time: Timestamp) 
     (count > 0 && !missing.holds_alerts && missing.warning(time).is_none()).then(|| format!(
         "alerts that go on without a result of the query: {count}. Their service has had no spans for an hour, and they end when it has some, or after a week"
     ))
-}
-
-/// A matcher for the services of some alerts, or for any service if the alerts do not tell.
-fn services_of(alerts: &[&Alert], shared: &BTreeSet<&str>, naming: &Naming) -> Matcher {
-    let label = &*naming.service;
-    let names = alerts.iter().map(|alert| alert.labels.get(label));
-    let names: Option<BTreeSet<_>> = names.collect();
-    let names = names.filter(|names| shared.contains(label) && names.len() <= MAX_NAMED_SERVICES);
-    let named = names.and_then(|names| listing_matcher(label, MatchOp::Regex, names).ok());
-    named.unwrap_or_else(|| Matcher::new(label, MatchOp::NotEqual, "").expect("it is no pattern"))
-}
-
-/// The query for the values of some labels with which a counter has risen in the last `range`.
-fn having_spans(
-    labels: &BTreeSet<&str>,
-    counter: &[Matcher],
-    services: &Matcher,
-    range: Millis,
-) -> String {
-    let matchers: Vec<_> = counter.iter().chain([services]).map(Matcher::to_string).collect();
-    let selector = format!("{{{}}}[{}]", matchers.join(", "), format_duration(range));
-    format!("sum by ({}) (increase({selector})) > 0", listed(labels))
-}
-
-fn listed(labels: &BTreeSet<&str>) -> String {
-    labels.iter().copied().collect::<Vec<_>>().join(", ")
 }

@@ -93,7 +93,17 @@ async fn alert_that_any_service_can_cause_goes_on_while_one_is_silent() {
 
 #[tokio::test(start_paused = true)]
 async fn alert_on_a_number_of_silent_services_goes_on_while_enough_are_silent() {
-    let mut world = start("{ alert: Two, expr: 'count(requests == 0) > 1' }").await;
+    let each = ["cart", "mail"].map(|service| {
+        let rate = format!("sum(rate({CALLS}{{service_name=\"{service}\"}}[2m]))");
+        format!("{{ record: each, expr: '{rate}', labels: {{ team: {service} }} }}")
+    });
+    let mut world = start(&format!(
+        "{}, {{ alert: Two, expr: 'count(requests == 0) > 1' }},
+         {{ alert: TwoRules, expr: 'count(each == 0) > 1' }},
+         {{ alert: Percent, expr: '100 * count(each == 0) > 50' }}",
+        each.join(", ")
+    ))
+    .await;
     for end_s in (STOP_S..5200).step_by(20) {
         world.until(end_s + 3).await;
         let has_mail = !(900..4800).contains(&end_s);
@@ -101,8 +111,12 @@ async fn alert_on_a_number_of_silent_services_goes_on_while_enough_are_silent() 
         world.deliver(1, [spans("pay", 1), spans("mail", has_mail.into())], end_s).await;
     }
     expect![[r#"
+        443 firing Percent
         1043 firing Two
+        1043 firing TwoRules
+        4823 resolved Percent
         4823 resolved Two
+        4823 resolved TwoRules
     "#]]
     .assert_eq(&world.pages());
 }
