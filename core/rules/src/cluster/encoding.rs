@@ -374,7 +374,7 @@ fn read_alert(alert: proto::Alert) -> Alert {
         active_at: Timestamp::from_ms(alert.active_ms),
         keep_firing_since: alert.keep_firing_since_ms.map(Timestamp::from_ms),
         last_found_at: alert.last_found_ms.map(Timestamp::from_ms),
-        held_since: None,
+        unheld_end: None,
         // A new evaluator sends all alerts again.
         sent_at: None,
     }

@@ -48,7 +48,7 @@ fn state_of_a_rule_group_keeps_its_bytes() {
         active_at: at(1),
         keep_firing_since: Some(at(2)),
         last_found_at: None,
-        held_since: None,
+        unheld_end: None,
         sent_at: None,
     };
     let rule = RuleState {

@@ -33,8 +33,8 @@ pub struct Alert {
     /// The last timestamp at which the rule's query has returned the alert. Only an alert on too
     /// little traffic has it.
     pub(crate) last_found_at: Option<Timestamp>,
-    /// The time since which the alert goes on only because data is missing. It is not saved.
-    pub(crate) held_since: Option<Timestamp>,
+    /// While the alert is held for missing data, the time at which it would otherwise end. It is not saved.
+    pub(crate) unheld_end: Option<Timestamp>,
     /// When this evaluator last sent the alert. `None` if it has not been sent since its last
     /// change.
     pub(crate) sent_at: Option<Timestamp>,
@@ -64,7 +64,7 @@ impl Alert {
             active_at,
             keep_firing_since: None,
             last_found_at: None,
-            held_since: None,
+            unheld_end: None,
             sent_at: None,
         }
     }
@@ -150,13 +150,13 @@ impl Alert {
     /// Advances an alert that the rule no longer finds. If `is_held`, it keeps its phase. Returns
     /// whether the alert still exists.
     fn advance_without_result(&mut self, rule: &Alerting, now: Timestamp, is_held: bool) -> bool {
+        let end = self.keep_firing_since.unwrap_or(now) + rule.keep_firing;
+        self.unheld_end = is_held.then(|| self.unheld_end.unwrap_or(end));
         match self.phase {
             AlertPhase::Resolved { resolved_at, .. } => {
                 return now - resolved_at <= RESOLVED_KEPT;
             }
-            _ if is_held => {
-                self.held_since.get_or_insert(now);
-            }
+            _ if is_held => {}
             AlertPhase::Pending => return false,
             AlertPhase::Firing { fired_at } => {
                 if now - *self.keep_firing_since.get_or_insert(now) >= rule.keep_firing {
@@ -170,7 +170,7 @@ impl Alert {
 
     fn advance_with_result(&mut self, rule: &Alerting, now: Timestamp) {
         self.keep_firing_since = None;
-        self.held_since = None;
+        self.unheld_end = None;
         // A firing alert becomes pending again if its rule gets a longer `for`.
         if now - self.active_at < rule.pending {
             self.phase = AlertPhase::Pending;

@@ -22,7 +22,7 @@ const MAX_PAST_ALERTS: usize = 1000;
 
 /// The changes to a rule's alerts that result from evaluating it again with data that has arrived
 /// late.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Correction {
     /// The alerts that have already ended, and that did not fire in the original evaluation because
     /// their data was missing.
@@ -31,7 +31,7 @@ pub(crate) struct Correction {
     pub(crate) present: Option<PresentAlerts>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct PresentAlerts {
     /// The time of the last evaluation, including the rule group's query offset.
     pub(crate) time: Timestamp,
@@ -63,7 +63,7 @@ impl PresentAlerts {
         for alert in alerts.iter_mut().filter(|alert| alert.state().is_some()) {
             match (correct.remove(&alert.labels), alert.phase) {
                 // Nothing shows that the missed alert has lasted until this one began.
-                (Some((missed @ Alert { held_since: Some(end), .. }, false)), _)
+                (Some((missed @ Alert { unheld_end: Some(end), .. }, false)), _)
                     if alert.active_at > end =>
                 {
                     past.extend(missed.ended_at(end));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::sync::{Mutex, Notify, mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 use tributary_model::{Limit, Tenant};
 use tributary_query::report::{QueryDescription, Requester, TARGET};
@@ -19,7 +19,7 @@ use super::metrics::RuleMetrics;
 use super::notification::Notification;
 use super::notification_queue::Sender;
 use super::readiness::{Absent, late_edges};
-use super::resources::{POLL_INTERVAL, Resources};
+use super::resources::Resources;
 use super::role::{Deposed, Role, RoleCheck};
 use super::time_share::TimeShare;
 use crate::cluster::backfill::Outages;
@@ -91,7 +91,6 @@ pub(super) struct GroupRequest {
 }
 
 /// A change to the state of a rule group. `rule` is the id of a rule.
-#[derive(Clone)]
 pub(super) enum GroupChange {
     /// A healing has evaluated the alerting rule of this name again.
     Alerts {
@@ -108,8 +107,8 @@ pub(super) enum GroupChange {
     },
 }
 
-/// The error that a rule group has no task, because it was deleted.
-pub(super) struct GroupDeleted;
+/// The error that a rule group has no task, because it was deleted, or its task is starting again.
+pub(super) struct NoGroupTask;
 
 impl Context {
     pub(super) fn new(resources: Arc<Resources>, role: Role) -> Self {
@@ -177,25 +176,17 @@ impl Context {
         }
     }
 
-    /// Passes a change to the task of a rule group, and waits until that has saved it. If the task is
-    /// starting again after a failure, the next one gets the change.
+    /// Passes a change to the task of a rule group, and waits until that has saved it.
     pub(super) async fn change_group(
         &self,
         group: &Key,
         change: GroupChange,
-    ) -> Result<(), GroupDeleted> {
-        while self.tenant_rules().group(group).is_some() {
-            let task = self.positions.lock().get(group).map(|own| own.requests.clone());
-            let (saved, is_saved) = oneshot::channel();
-            if let Some(task) = task
-                && task.send(GroupRequest { change: change.clone(), saved }).await.is_ok()
-                && is_saved.await.is_ok()
-            {
-                return Ok(());
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-        Err(GroupDeleted)
+    ) -> Result<(), NoGroupTask> {
+        let task = self.positions.lock().get(group).map(|own| own.requests.clone());
+        let (saved, is_saved) = oneshot::channel();
+        let request = GroupRequest { change, saved };
+        task.ok_or(NoGroupTask)?.send(request).await.map_err(|_| NoGroupTask)?;
+        is_saved.await.map_err(|_| NoGroupTask)
     }
 
     /// Begins the reads of one query.

@@ -202,6 +202,28 @@ async fn failure_at_the_end_of_a_partial_backlog_is_notified_although_a_later_on
 }
 
 #[tokio::test(start_paused = true)]
+async fn failure_that_lasts_is_not_sent_as_past_if_its_backlog_overtakes_the_healing() {
+    let story = Story {
+        failures: vec![("pay", 550..2000)],
+        sibling_failure: 950..2000,
+        cut: 400..2000,
+        partial_s: Some((1150, 800)),
+        ..Story::default()
+    };
+    let mut world = story.run(1170).await;
+    while world.samples("failures").await[0].0 >= 950 {
+        tokio::time::advance(Duration::from_millis(1)).await;
+    }
+    // The recording rule is healed with a part of the backlog, and the alerting rule is not yet.
+    let spans = |end_s| Spans { service: "pay", end_s, fast: 10, slow: 0, failed: 1 };
+    world.deliver(2, every_ten_seconds(810, 1170).map(spans), 1170).await;
+    world.until(1180).await;
+    let pages = world.pages();
+    let failing: Vec<_> = pages.lines().filter(|line| line.contains("Failing")).collect();
+    assert_eq!(failing, ["1083 firing Failing pay"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn outage_is_healed_before_the_upgrade_is_finished() {
     let failures = vec![("pay", 300..700)];
     let story = Story { failures, cut: 400..900, level: Some(2), ..Story::default() };

@@ -5,7 +5,7 @@ use tributary_query::Error as QueryError;
 use tributary_query::source::SourceError;
 
 use crate::evaluation::EvaluationError;
-use crate::evaluator::context::GroupDeleted;
+use crate::evaluator::context::NoGroupTask;
 use crate::evaluator::role::{Deposed, WriteError};
 
 #[derive(Debug, Error)]
@@ -25,6 +25,9 @@ pub(super) enum Failure {
         "its new results keep building on earlier ones before those are corrected: give its rule group an interval of at least 10 s"
     )]
     Overtaken,
+    /// The inputs of an alert may have been healed before the rest of an edge's backlog arrived.
+    #[error("more data has arrived during the healing")]
+    Outdated,
     #[error("the rule group was deleted")]
     GroupDeleted,
     #[error("the data is still incomplete, because {0}: repeat the backfill later")]
@@ -52,9 +55,10 @@ impl From<Deposed> for Failure {
     }
 }
 
-impl From<GroupDeleted> for Failure {
-    fn from(_: GroupDeleted) -> Self {
-        Failure::GroupDeleted
+/// The retry finds out whether the rule group was deleted.
+impl From<NoGroupTask> for Failure {
+    fn from(_: NoGroupTask) -> Self {
+        Failure::Incomplete("the rule group is not being evaluated".into())
     }
 }
 

@@ -63,7 +63,14 @@ pub(super) async fn run(context: Arc<Context>, kind: Kind) -> Result<(), Deposed
             // never refused.
             let _ = context.rules.cluster.change_eventually(MetadataCommand::Barrier).await;
             let histories = Histories::new(&context.rules);
-            let task = BackfillTask { context, tenant, order, histories, saved: Instant::now() };
+            let task = BackfillTask {
+                context,
+                tenant,
+                order,
+                histories,
+                saved: Instant::now(),
+                is_repeated: false,
+            };
             Box::pin(task.run()).await?;
         }
     }
@@ -93,6 +100,8 @@ enum Outcome<'a> {
     Filled(Option<Instant>),
     /// The rule of this name has failed.
     Failed(&'a str),
+    /// All rules have to be filled in again.
+    Outdated,
 }
 
 struct BackfillTask<'a> {
@@ -102,6 +111,8 @@ struct BackfillTask<'a> {
     histories: Histories<'a>,
     /// When the progress was last saved.
     saved: Instant,
+    /// Whether the backfill has begun again after [`Failure::Outdated`]. It does so only once.
+    is_repeated: bool,
 }
 
 /// The rules that a backfill may have to compute.
@@ -126,8 +137,17 @@ impl BackfillTask<'_> {
         let places: Vec<_> = rules.iter().map(|own| (&*own.scheduled, own.rule())).collect();
         let candidates = Candidates { rules: &rules, by_name, units: dependencies::units(&places) };
         let mut outcomes = Vec::new();
-        for number in 0..candidates.units.len() {
-            outcomes.push(self.run_unit(&candidates, number, &outcomes).await?);
+        while outcomes.len() < candidates.units.len() {
+            match self.run_unit(&candidates, outcomes.len(), &outcomes).await? {
+                Outcome::Outdated => {
+                    debug!(tenant = %self.tenant, "a healing begins again with more data");
+                    self.is_repeated = true;
+                    self.order.done.clear();
+                    self.order.position = None;
+                    outcomes.clear();
+                }
+                outcome => outcomes.push(outcome),
+            }
         }
         self.finish().await
     }
@@ -170,7 +190,7 @@ impl BackfillTask<'_> {
         let mut failed_input = None;
         for input in &unit.inputs {
             match outcomes[*input] {
-                Outcome::Unaffected => continue,
+                Outcome::Unaffected | Outcome::Outdated => continue,
                 Outcome::Filled(time) => written_at.extend(time),
                 Outcome::Failed(name) => failed_input = failed_input.or(Some(name)),
             }
@@ -192,6 +212,7 @@ impl BackfillTask<'_> {
                 Ok(Outcome::Filled(written_at))
             }
             Err(Failure::Deposed) => Err(Deposed),
+            Err(Failure::Outdated) => Ok(Outcome::Outdated),
             Err(Failure::GroupDeleted) if self.order.heals() => Ok(Outcome::Unaffected),
             Err(error) => {
                 for member in &members {
@@ -238,7 +259,7 @@ impl BackfillTask<'_> {
         let mut fills = Vec::new();
         for (member, history) in members.iter().zip(&histories) {
             let namesakes = &candidates.by_name[&*member.rule().name];
-            let purpose = Purpose::new(context, &self.order, member);
+            let purpose = Purpose::new(context, &self.order, member, self.is_repeated);
             fills.push(RuleFill::new(context, member, history, namesakes, purpose));
         }
         let progress = |share: f64| (number as f64 + share) / candidates.units.len() as f64;

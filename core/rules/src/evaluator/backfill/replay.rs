@@ -31,6 +31,8 @@ pub(super) struct Replay {
     /// The labels of the active alerts that already fired in the original evaluation, as the stored
     /// series `ALERTS` show.
     fired: BTreeSet<Labels>,
+    /// Whether a missed alert counts as ended although the data after it may be missing.
+    pub(super) has_ended_held_alert: bool,
 }
 
 /// The inputs for evaluating an alerting rule again for one chunk of past timestamps. The time in
@@ -87,9 +89,10 @@ impl Replay {
             if time > start {
                 chunk.advance(&found, &mut alerts, time).await?;
             }
-            let mut ended = self.take_ended(chunk, &mut alerts, time);
-            ended.extend(chunk.end_held(held, &mut alerts, time));
-            for alert in ended {
+            let ended = self.take_ended(chunk, &mut alerts, time);
+            let interrupted = chunk.end_held(held, &mut alerts, time);
+            self.has_ended_held_alert |= !interrupted.is_empty();
+            for alert in ended.into_iter().chain(interrupted) {
                 missed_bytes += bytes(&alert);
                 if missed_bytes <= MAX_MISSED_BYTES {
                     missed.push(alert);
@@ -122,7 +125,7 @@ impl Replay {
 
     /// The alerts that have been missed so far, and that go on only because an edge is still late.
     fn missed_and_held(&self, alerts: &[Alert]) -> Vec<Alert> {
-        let held = alerts.iter().filter(|alert| alert.held_since.is_some());
+        let held = alerts.iter().filter(|alert| alert.unheld_end.is_some());
         held.filter(|alert| !self.fired.contains(&alert.labels)).cloned().collect()
     }
 
@@ -155,7 +158,7 @@ impl Replay {
 
     /// Ends the alerts of a rule that was removed at `time`, and returns those that were missed.
     pub(super) fn end(&mut self, time: Timestamp) -> Vec<Alert> {
-        let Replay { alerts, fired } = std::mem::take(self);
+        let Replay { alerts, fired, .. } = std::mem::take(self);
         let missed = alerts.into_iter().flatten().filter(|alert| !fired.contains(&alert.labels));
         missed.filter_map(|alert| alert.ended_at(time)).collect()
     }
@@ -195,12 +198,15 @@ impl Chunk<'_> {
     /// returned again at it. Nothing shows that they have lasted in between, and the notification of the
     /// new failure must not count as theirs.
     fn end_held(&self, held: Vec<Alert>, alerts: &mut [Alert], time: Timestamp) -> Vec<Alert> {
+        let now = time + self.inputs.group.query_offset;
         let end = |old: Alert| {
+            let ended_at = old.unheld_end.filter(|end| *end < now)?;
             let index = alerts.binary_search_by(|alert| alert.labels.cmp(&old.labels)).ok()?;
-            let found = Some(&mut alerts[index]).filter(|alert| alert.held_since.is_none())?;
-            found.restart(self.alerting, time + self.inputs.group.query_offset);
-            let held_since = old.held_since?;
-            old.ended_at(held_since)
+            let is_found = |alert: &&mut Alert| {
+                alert.unheld_end.is_none() && alert.keep_firing_since.is_none()
+            };
+            Some(&mut alerts[index]).filter(is_found)?.restart(self.alerting, now);
+            old.ended_at(ended_at)
         };
         held.into_iter().filter_map(end).collect()
     }
@@ -208,13 +214,19 @@ impl Chunk<'_> {
     /// Whether the stored series show that a firing alert was notified at this time. `samples` are its
     /// own of `ALERTS` and `ALERTS_FOR_STATE`.
     fn has_fired(&self, alert: &Alert, samples: &[(Labels, f64)], time: Timestamp) -> bool {
-        let [(firing, _), (for_state, active_s)] = samples else { return false };
+        let [(firing, _), (for_state, _)] = samples else { return false };
         let is_from_healing =
             || !self.unsent.is_empty() && self.unsent.get(&unsent_key(alert)) >= Some(&time);
-        // An earlier alert that was held during the outage says nothing about this failure.
-        let is_from_held_alert = |stored_active_s: f64| {
-            let stored = || Alert { active_at: start_in_sample(stored_active_s), ..alert.clone() };
-            stored_active_s < *active_s && self.outages.holds(&stored(), time, self.inputs.group)
+        // An alert that had fired before this failure, and was held during the outage, says nothing about it.
+        let is_from_held_alert = |value: f64| {
+            let active_at = start_in_sample(value);
+            // The stored start is rounded down to a second.
+            active_at + self.alerting.pending + Millis::SECOND <= alert.active_at
+                && self.outages.holds(
+                    &Alert { active_at, ..alert.clone() },
+                    time,
+                    self.inputs.group,
+                )
         };
         self.is_stored_soon(firing, time)
             && !is_from_healing()

@@ -61,6 +61,8 @@ pub(super) struct Purpose {
     outages: MissingData,
     /// Those of an earlier attempt.
     unsent: UnsentAlerts,
+    /// Whether the backfill has begun again after [`Failure::Outdated`].
+    is_repeated: bool,
 }
 
 /// What is known of one chunk of a rule while it is computed.
@@ -79,7 +81,12 @@ pub(super) struct Draft {
 }
 
 impl Purpose {
-    pub(super) fn new(context: &Context, order: &Backfill, version: &RuleVersion) -> Self {
+    pub(super) fn new(
+        context: &Context,
+        order: &Backfill,
+        version: &RuleVersion,
+        is_repeated: bool,
+    ) -> Self {
         let scheduled = &version.scheduled;
         let inputs = order.late_inputs.unwrap_or_default();
         let edges = outages::as_watermarks(context, &order.outages);
@@ -92,6 +99,7 @@ impl Purpose {
             from: order.from,
             heals: order.heals(),
             unsent: order.unsent.clone(),
+            is_repeated,
             notifies_from: order
                 .late_inputs
                 .map_or(Some(Timestamp::MIN), |late| late.notifies_from),
@@ -217,6 +225,9 @@ impl<'a> RuleFill<'a> {
         is_last: bool,
     ) -> Result<usize, Failure> {
         let Draft { chunk, querier, stored, wanted, replay, past, .. } = draft;
+        if replay.has_ended_held_alert && !self.purpose.is_repeated {
+            return Err(Failure::Outdated);
+        }
         // A shard may have failed during the queries.
         self.await_data(chunk.end).await?;
         if let Some(from) = self.purpose.notifies_from.filter(|_| self.rule.alerting.is_some()) {

@@ -134,12 +134,18 @@ impl LateDataHealer {
                 .filter(|_| inputs.affect_group(scheduled))
                 .map_or(context.now(), |(from, _)| from)
         };
-        std::mem::take(&mut self.old).list_as_gaps(context, healed_from).await;
+        let is_listed = self.old.list_as_gaps(context, healed_from).await;
+        if is_listed {
+            self.old = Gathered::default();
+        } else {
+            self.pace.note(context.now(), Millis::ZERO);
+        }
         let loaded = context.tenant_rules();
         let is_needed = loaded.groups.iter().any(|scheduled| inputs.affect_group(scheduled));
         // Paused rules need these periods when they are resumed.
         context.check_pauses()?;
-        let late_cursor = self.cursor.clone().filter(|_| context.pauses == Pauses::default());
+        let is_done = is_listed && context.pauses == Pauses::default();
+        let late_cursor = self.cursor.clone().filter(|_| is_done);
         let document = if let Some((from, _)) = bounds.filter(|_| is_needed) {
             let ordered_at = context.now();
             let order = Backfill {
@@ -175,13 +181,15 @@ impl Gathered {
     }
 
     /// Adds a gap to each rule group that has recorded values without this data. `healed_from` returns
-    /// the time from which the values of a rule group will be right.
+    /// the time from which the values of a rule group will be right. Returns false if a rule group
+    /// could not take its gap.
     async fn list_as_gaps(
-        self,
+        &self,
         context: &Context,
         healed_from: impl Fn(&ScheduledGroup) -> Timestamp,
-    ) {
-        let Some((from, last)) = self.bounds else { return };
+    ) -> bool {
+        let Some((from, last)) = self.bounds else { return true };
+        let mut is_listed = true;
         let loaded = context.tenant_rules();
         let lookback = Millis::from_duration(context.resources.engine.options().lookback);
         let mut reaches = BTreeMap::new();
@@ -201,10 +209,11 @@ impl Gathered {
             {
                 let data_at = Some(self.received);
                 let gap = Gap { from: from.max(first), to, reason: Gap::TOO_LATE.into(), data_at };
-                // A rule group that was deleted meanwhile has no gaps.
-                let _ = context.change_group(&scheduled.key, GroupChange::Gap(gap)).await;
+                let changed = context.change_group(&scheduled.key, GroupChange::Gap(gap)).await;
+                is_listed &= changed.is_ok();
             }
         }
+        is_listed
     }
 }
 
