@@ -123,6 +123,15 @@ impl Lineages {
         fed
     }
 
+    /// Whether the results of the rule `id` may depend on samples that clients have sent. That is
+    /// assumed of a rule that no longer exists.
+    pub(crate) fn reads_samples(&self, id: u64, views: &Views) -> bool {
+        let Some(rule) = self.rules.get(&id) else { return true };
+        rule.lineage.sources.iter().any(|Source { matchers, .. }| {
+            metric_of(matchers).is_none() || !Selector::new(matchers, views).reads_spans()
+        })
+    }
+
     /// How far the results of other rules that the rule `id` reads can lag behind the raw data,
     /// because of those rules' intervals. `None` if it reads no results of rules.
     pub(crate) fn input_delay(&self, id: u64) -> Option<Millis> {

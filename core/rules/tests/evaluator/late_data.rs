@@ -106,6 +106,20 @@ async fn single_failure_among_the_usual_stragglers_is_notified_and_healings_are_
     assert_eq!((firing[0].0, firing[firing.len() - 1].0), (940, 1860));
 }
 
+#[tokio::test(start_paused = true)]
+async fn late_samples_do_not_let_a_later_page_stand_for_a_failure_in_spans() {
+    let failures = [120..140, 200..400];
+    let mut world = World::with(&rules(1, 0.0, "")).await;
+    run(&mut world, 0..210, &failures, queued(100..200)).await;
+    world.deliver_samples(1, "up", [(100, 1.0)], 200).await;
+    run(&mut world, 210..300, &failures, |end_s| end_s).await;
+    expect![[r#"
+        213 firing Failing cart
+        224 firing Failing 2024-10-04T00:02:00Z cart
+    "#]]
+    .assert_eq(&world.pages());
+}
+
 const ON_SAMPLES: &str = "{ name: g, interval: 10s, rules: [
     { record: down, expr: 'count(up == 0)' }, { alert: Down, expr: 'up == 0' }] }";
 

@@ -92,7 +92,10 @@ impl Purpose {
         let edges = outages::as_watermarks(context, &order.outages);
         let late =
             edges.iter().map(|edge| outages::late_edge(context, edge, scheduled, version.rule()));
-        let has_shift = inputs.samples_delay > Millis::ZERO && !scheduled.is_built_in();
+        let views = context.rules.views(&context.tenant);
+        let has_shift = inputs.samples_delay > Millis::ZERO
+            && !scheduled.is_built_in()
+            && context.tenant_rules().lineages().reads_samples(version.id(), &views);
         let lookback = Millis::from_duration(context.resources.engine.options().lookback);
         let shift = inputs.samples_delay.min(lookback) + scheduled.group.interval;
         Purpose {
