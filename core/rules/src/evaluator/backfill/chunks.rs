@@ -97,7 +97,9 @@ impl BackfillTask<'_> {
                         self.save().await?;
                     }
                     let has_written = fills.iter().any(|fill| fill.written_at >= Some(began));
-                    if start > last && is_cycle && has_written {
+                    // The regular evaluation has gone on with the old alerts until they were corrected.
+                    let is_behind = is_cycle || (has_alerts && rounds == 0);
+                    if start > last && is_behind && has_written {
                         rounds += 1;
                         last = self.await_last_time(groups).await?;
                         if start <= last && rounds > CYCLE_ROUNDS {

@@ -164,11 +164,14 @@ impl Replay {
     }
 
     /// The alerts that are active at the end of the replay. `time` is the time of its last
-    /// evaluation.
-    pub(super) fn present(&self, time: Timestamp) -> PresentAlerts {
+    /// evaluation. Those that fire count as notified from now on.
+    pub(super) fn hand_over(&mut self, time: Timestamp) -> PresentAlerts {
         let alerts = self.alerts.iter().flatten();
         let active = alerts.map(|alert| (alert.clone(), self.fired.contains(&alert.labels)));
-        PresentAlerts { time, active: active.collect() }
+        let present = PresentAlerts { time, active: active.collect() };
+        let firing = self.alerts.iter().flatten().filter(|alert| alert.is_firing());
+        self.fired.extend(firing.map(|alert| alert.labels.clone()));
+        present
     }
 }
 

@@ -239,7 +239,7 @@ impl<'a> RuleFill<'a> {
             if is_removed {
                 past.extend(replay.end(now + chunk.step));
             }
-            let present = (is_last && !is_removed).then(|| replay.present(now));
+            let present = (is_last && !is_removed).then(|| replay.hand_over(now));
             past.retain(|alert| {
                 !matches!(alert.phase, AlertPhase::Resolved { resolved_at, .. } if resolved_at < from)
             });
