@@ -105,6 +105,9 @@ pub struct Plan {
     pub faults: BTreeMap<Fault, u64>,
     pub bug: Option<InjectedBug>,
     pub(crate) cores: u8,
+    /// Whether the scenario for alerts runs on one core in place of `cores`. That takes a tenth of the
+    /// time, because heartbeats are most of its work.
+    pub(crate) has_one_core_for_alerts: bool,
     pub(crate) shards: u16,
     /// The time of a datagram from one node to another.
     pub(crate) latency: Duration,
@@ -152,7 +155,9 @@ impl Plan {
                 Fault::JournalDamage | Fault::ObjectLosses | Fault::MajorityLosses => {
                     pick(&[0, 3, 3, 3, 3, 3])
                 }
-                Fault::Disasters | Fault::ShardLosses | Fault::Alerts => pick(&[0, 3, 3]),
+                Fault::Disasters | Fault::ShardLosses => pick(&[0, 3, 3]),
+                Fault::Alerts => pick(&[0, 3]),
+                _ if ONLY_WITH_ALERTS.contains(fault) => pick(&[0, 0, 1, 2]),
                 _ => pick(&[0, 1, 2, 3]),
             };
             if draw < share { Some((*fault, pick(&[1, 2, 4]))) } else { None }
@@ -173,6 +178,7 @@ impl Plan {
             before_midnight_s: pick(&[0, 0, 0, 0, 25, 60]),
             keeps_missed_entries: pick(&[0, 1]) > 0,
             shares_queries: pick(&[0, 1]) > 0,
+            has_one_core_for_alerts: pick(&[0, 1, 1, 1, 1, 1]) > 0,
             ..Plan::calm()
         }
     }
@@ -183,6 +189,7 @@ impl Plan {
             faults: BTreeMap::new(),
             bug: None,
             cores: 3,
+            has_one_core_for_alerts: false,
             shards: tributary_core::testing::SHARDS,
             latency: Duration::from_millis(1),
             duration: Duration::ZERO,
@@ -213,7 +220,15 @@ impl Plan {
             // It runs for ten times as long, and its clients retry for longer.
             let dedup_window = Duration::from_secs(600);
             let shards = self.shards.min(4);
-            return Plan { shards, dedup_window, backup_every_s: 0, replace_after_s: 0, ..self };
+            let cores = if self.has_one_core_for_alerts { 1 } else { self.cores };
+            return Plan {
+                cores,
+                shards,
+                dedup_window,
+                backup_every_s: 0,
+                replace_after_s: 0,
+                ..self
+            };
         }
         self.faults.retain(|fault, _| !ONLY_WITH_ALERTS.contains(fault));
         let backup_faults =

@@ -15,7 +15,7 @@ use crate::plan::Fault;
 use crate::random::{any_of, between, fault_time, one_in, one_of, pause};
 
 /// The time during which new faults of sites begin.
-const FAULTS_FOR: Duration = Duration::from_secs(5 * 60);
+const FAULTS_FOR: Duration = Duration::from_secs(8 * 60);
 const SITE_FAULTS: [Fault; 5] = [
     Fault::Partitions,
     Fault::EdgeCrashes,
@@ -26,47 +26,50 @@ const SITE_FAULTS: [Fault; 5] = [
 
 /// Returns when all faults are over.
 pub(super) async fn inject(story: &Story) {
-    let plan = &story.cores.surroundings.plan;
     let (_, disturbed) = story.sites.split_last().expect("there are sites");
-    let site_faults = join_all(disturbed.iter().map(|site| disturb(story, site)));
-    let mut is_over = false;
-    let mut site_faults = Box::pin(site_faults);
-    while !is_over {
-        let core_fault = async {
-            pause(20_000..150_000).await;
-            match any_of(
-                [Fault::CoreCrashes, Fault::RuleEdits].into_iter().filter(|own| plan.has(*own)),
-            ) {
-                Some(Fault::CoreCrashes) => crash_core(story).await,
-                Some(_) => story.rules.edit(&story.cores).await,
-                None => {}
-            }
-        };
-        tokio::pin!(core_fault);
+    let mut site_faults = Box::pin(join_all(disturbed.iter().map(|site| disturb(story, site))));
+    loop {
+        let mut core_fault = Box::pin(disturb_cores(story));
         tokio::select! {
             () = &mut core_fault => {}
-            _ = &mut site_faults => {
-                is_over = true;
-                core_fault.await;
-            }
+            _ = &mut site_faults => return core_fault.await,
         }
+    }
+}
+
+/// Crashes a core or edits the rules, often between the arrival of late data and the end of its healing.
+async fn disturb_cores(story: &Story) {
+    let plan = &story.cores.surroundings.plan;
+    let aimed = async {
+        story.site_recovered.notified().await;
+        pause(0..45_000).await;
+    };
+    tokio::select! {
+        () = aimed, if one_in(2) => {}
+        () = pause(20_000..200_000) => {}
+    }
+    let faults = [Fault::CoreCrashes, Fault::RuleEdits];
+    match any_of(faults.into_iter().filter(|fault| plan.has(*fault))) {
+        Some(Fault::CoreCrashes) => crash_core(story).await,
+        Some(_) => story.rules.edit(&story.cores).await,
+        None => {}
     }
 }
 
 async fn disturb(story: &Story, site: &Site) {
     let plan = &story.cores.surroundings.plan;
-    let ends_at = Instant::now() + FAULTS_FOR;
     if site.number == 0 && plan.has(Fault::LongBacklogs) {
-        pause(0..60_000).await;
+        await_moment(site).await;
         let length = Duration::from_secs(between(12 * 60..25 * 60));
         if plan.has(Fault::ClientQueues) && one_in(3) {
             return hold(story, site, length).await;
         }
         return cut_off(story, site, length).await;
     }
+    let ends_at = Instant::now() + FAULTS_FOR;
     while Instant::now() < ends_at {
-        pause(10_000..120_000).await;
-        if site.number == 1 && plan.has(Fault::DeadEdges) && one_in(2) {
+        await_moment(site).await;
+        if site.number == 1 && plan.has(Fault::DeadEdges) && one_in(4) {
             return destroy(story, site).await;
         }
         let length = Duration::from_secs(between(one_of([5..40, 40..200])));
@@ -83,36 +86,84 @@ async fn disturb(story: &Story, site: &Site) {
     }
 }
 
+/// Waits for the time of a site's next fault. Half of them come just after its service has changed, when
+/// the cores have seen little or nothing of that.
+async fn await_moment(site: &Site) {
+    if one_in(2) {
+        pause(10_000..120_000).await;
+    } else {
+        site.await_change().await;
+        pause(0..25_000).await;
+    }
+}
+
 /// Runs a fault, and records its period.
-async fn during(site: &Site, kind: Lateness, fault: impl Future<Output = ()>) {
+async fn during(story: &Story, site: &Site, kind: Lateness, fault: impl Future<Output = ()>) {
     let from = now();
     fault.await;
     site.await_empty_queue().await;
     site.disturbances.borrow_mut().push(Disturbance { kind, from, to: now() });
+    story.site_recovered.notify_waiters();
 }
 
+/// Cuts the edge off. While its backlog arrives, it is sometimes cut off again, or loses power.
 async fn cut_off(story: &Story, site: &Site, length: Duration) {
+    let surroundings = &story.cores.surroundings;
+    during(story, site, Lateness::Known, async {
+        partition(story, site, length).await;
+        while one_in(2) {
+            await_part_of_backlog(site).await;
+            let length = Duration::from_secs(between(one_of([1..30, 30..200])));
+            if surroundings.plan.has(Fault::EdgeCrashes) && one_in(2) {
+                let region = site.region;
+                surroundings.trace.fault(format_args!("{region} loses power, for {length:?}"));
+                site.edge().machine.lose_power();
+                sleep(length).await;
+                site.edge().machine.come_up();
+            } else {
+                partition(story, site, length).await;
+            }
+        }
+    })
+    .await;
+}
+
+async fn partition(story: &Story, site: &Site, length: Duration) {
     let surroundings = &story.cores.surroundings;
     surroundings.trace.fault(format_args!("{} is cut off for {length:?}", site.region));
     let ip = site.edge().machine.ip;
     let (is_mute, is_deaf) = one_of([(true, true), (true, true), (true, false), (false, true)]);
-    during(site, Lateness::Known, async {
-        for core in story.cores.in_use() {
-            let mut blocked = surroundings.network.blocked.lock();
-            blocked.extend(is_mute.then_some((ip, core.machine.ip)));
-            blocked.extend(is_deaf.then_some((core.machine.ip, ip)));
+    for core in story.cores.in_use() {
+        let mut blocked = surroundings.network.blocked.lock();
+        blocked.extend(is_mute.then_some((ip, core.machine.ip)));
+        blocked.extend(is_deaf.then_some((core.machine.ip, ip)));
+    }
+    sleep(length).await;
+    surroundings.network.blocked.lock().retain(|(from, to)| ![*from, *to].contains(&ip));
+}
+
+/// Waits until the cores have acknowledged a random part of the messages in the edge's outbox.
+async fn await_part_of_backlog(site: &Site) {
+    let edge = site.edge();
+    let waiting = || edge.machine.life().map(|life| life.handle.metrics().outbox_messages.get());
+    let percent = between(0..100);
+    let mut most = 0;
+    loop {
+        if let Some(waiting) = waiting() {
+            most = most.max(waiting as u64);
+            if 100 * waiting as u64 <= percent * most {
+                return;
+            }
         }
-        sleep(length).await;
-        surroundings.network.blocked.lock().retain(|(from, to)| ![*from, *to].contains(&ip));
-    })
-    .await;
+        sleep(Duration::from_millis(2)).await;
+    }
 }
 
 async fn block_udp(story: &Story, site: &Site, length: Duration) {
     let surroundings = &story.cores.surroundings;
     surroundings.trace.fault(format_args!("{} has no UDP for {length:?}", site.region));
     let ip = site.edge().machine.ip;
-    during(site, Lateness::Known, async {
+    during(story, site, Lateness::Known, async {
         surroundings.network.set_udp_blocked(ip, true);
         sleep(length).await;
         surroundings.network.set_udp_blocked(ip, false);
@@ -125,7 +176,7 @@ async fn crash_edge(story: &Story, site: &Site, length: Duration) {
     // An edge that is stopped signs off, and its clients wait unseen.
     let kind = if matches!(outage, Outage::Stop) { Lateness::Unknown } else { Lateness::Known };
     let edge = site.edge();
-    during(site, kind, async {
+    during(story, site, kind, async {
         let how = edge.machine.go_down(outage).await;
         story
             .cores
@@ -141,7 +192,7 @@ async fn crash_edge(story: &Story, site: &Site, length: Duration) {
 async fn hold(story: &Story, site: &Site, length: Duration) {
     let trace = &story.cores.surroundings.trace;
     trace.fault(format_args!("the client of {} keeps its data for {length:?}", site.region));
-    during(site, Lateness::Unknown, async {
+    during(story, site, Lateness::Unknown, async {
         site.is_holding.set(true);
         sleep(length).await;
         site.is_holding.set(false);
@@ -153,7 +204,7 @@ async fn lose_broker(story: &Story, site: &Site, length: Duration) {
     let trace = &story.cores.surroundings.trace;
     trace.fault(format_args!("the broker of {} is down for {length:?}", site.region));
     let edge = site.edge();
-    during(site, Lateness::Known, async {
+    during(story, site, Lateness::Known, async {
         *edge.source_down_since.lock() = Some(Instant::now());
         site.is_holding.set(true);
         sleep(length).await;
@@ -167,7 +218,7 @@ async fn lose_broker(story: &Story, site: &Site, length: Duration) {
 /// Destroys the edge, perhaps while it has a backlog. Mostly a new one gets its name.
 async fn destroy(story: &Story, site: &Site) {
     let surroundings = &story.cores.surroundings;
-    let from = now();
+    let from = site.oldest_recent_data();
     let old = site.edge();
     if one_in(2) {
         let pairs = story.cores.in_use().map(|core| (old.machine.ip, core.machine.ip));

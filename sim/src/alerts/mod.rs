@@ -14,6 +14,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use futures::future::join_all;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tributary_model::Tenant;
 use tributary_rules::Author;
@@ -43,6 +44,8 @@ pub(crate) struct Story {
     pub(crate) rules: RuleFile,
     /// The periods in which a core was down.
     pub(crate) core_outages: RefCell<Vec<(Timestamp, Timestamp)>>,
+    /// Signals that the data of a site is no longer held back, so that its healing is near.
+    site_recovered: Notify,
     /// Whether the faults are over, so that no service begins to fail either.
     is_calm: Cell<bool>,
 }
@@ -66,6 +69,7 @@ pub(crate) async fn run(plan: Plan, trace: Trace) -> Result<(), Violation> {
         sites,
         rules: RuleFile::random(),
         core_outages: RefCell::default(),
+        site_recovered: Notify::new(),
         is_calm: Cell::new(false),
     };
     let traffic = join_all(story.sites.iter().map(|site| site.keep_sending(&story.is_calm)));

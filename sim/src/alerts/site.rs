@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::sync::Notify;
 use tokio::time::sleep;
 use tributary_model::{Labels, METRIC_NAME, Signal, Tenant};
 use tributary_receivers::{Consumer, ExportRequest, SourceOffset};
@@ -37,6 +38,8 @@ pub(crate) struct Site {
     pub(super) is_holding: Cell<bool>,
     /// The data that the edge has not acknowledged, each with the time from which on it is sent.
     queue: RefCell<Vec<(Timestamp, Queued)>>,
+    /// Signals that the service has begun or ended an episode.
+    changed: Notify,
     /// What the service has done, by the end of the window.
     pub(crate) windows: RefCell<BTreeMap<Timestamp, Window>>,
     pub(crate) disturbances: RefCell<Vec<Disturbance>>,
@@ -89,6 +92,7 @@ impl Site {
             has_stragglers: plan.has(Fault::ClientQueues) && one_in(4),
             is_holding: Cell::new(false),
             queue: RefCell::default(),
+            changed: Notify::new(),
             windows: RefCell::default(),
             disturbances: RefCell::default(),
         };
@@ -125,6 +129,19 @@ impl Site {
         }
     }
 
+    /// The earliest time of the data that the edge may have and the cores may lack.
+    pub(super) fn oldest_recent_data(&self) -> Timestamp {
+        let disturbances = self.disturbances.borrow();
+        let recent = disturbances.last().filter(|last| now() - last.to < Millis::MINUTE);
+        let from = recent.map_or(now(), |last| last.from);
+        if self.has_stragglers { from - STRAGGLER_DELAY } else { from }
+    }
+
+    /// Waits until the service has begun or ended an episode.
+    pub(super) async fn await_change(&self) {
+        self.changed.notified().await;
+    }
+
     /// Puts the spans and the sample of each window into the queue. The service is healthy most of the
     /// time, and in between has an episode of one kind.
     async fn serve(&self, is_calm: &Cell<bool>) -> Infallible {
@@ -132,14 +149,17 @@ impl Site {
         let mut left = between(9..20);
         let mut end = now().floor(WINDOW) + WINDOW;
         loop {
-            for _ in 0..left {
+            for number in 0..left {
                 end = end + WINDOW;
                 sleep((end - WINDOW / 2 - now()).to_duration()).await;
                 let is_calm = is_calm.get();
                 self.serve_window(end, if is_calm { HEALTHY } else { window }, is_calm);
+                if number == 0 {
+                    self.changed.notify_waiters();
+                }
             }
             (window, left) = match between(0..5) {
-                _ if window != HEALTHY => (HEALTHY, between(4..20)),
+                _ if window != HEALTHY => (HEALTHY, between(one_of([3..8, 4..20]))),
                 0 => (Window { healthy: 0, ..HEALTHY }, between(3..12)),
                 1 => (Window { is_up: false, ..HEALTHY }, between(1..5)),
                 _ => (Window { failed: between(1..4), ..HEALTHY }, between(one_of([1..4, 4..25]))),

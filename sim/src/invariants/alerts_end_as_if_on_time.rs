@@ -50,6 +50,10 @@ struct Notified {
     is_past: bool,
     first_at: Timestamp,
     resolved_at: Timestamp,
+    /// When an Alertmanager resolves the alert unless it is sent again.
+    expires_at: Timestamp,
+    /// Whether a notification came only after the one before had expired.
+    has_expired: bool,
 }
 
 /// The checks for one site.
@@ -297,6 +301,7 @@ impl Check<'_> {
                 None if !(is_unknown && name == "Quiet") => "has no cause",
                 _ if is_lost => continue,
                 _ if to == Timestamp::MAX => "is never resolved",
+                _ if own.has_expired => "has expired in the Alertmanager",
                 Some(cause) if own.is_past && self.has_paged(&notified, *cause, own) => {
                     "is sent twice"
                 }
@@ -304,6 +309,7 @@ impl Check<'_> {
                     if !own.is_past
                         && !is_unknown
                         && to + WINDOW < cause.to
+                        && !self.has_begun_unseen(*cause, own)
                         && name == "Failing" =>
                 {
                     "is resolved during its failure"
@@ -313,6 +319,13 @@ impl Check<'_> {
             return violated(NO_FALSE_PAGE, seen(problem, own.episode));
         }
         Ok(())
+    }
+
+    /// Whether an episode has begun while its data was late, and the alert of an earlier one was held.
+    /// That alert is resolved when its own end is known.
+    fn has_begun_unseen(&self, episode: Episode, held: &Notified) -> bool {
+        let start = Episode { to: episode.from, ..episode };
+        held.episode.from < episode.from && self.is_disturbed(&[Lateness::Known], start)
     }
 
     /// Whether an episode had been notified while it lasted, before its `past` alert was sent.
@@ -341,7 +354,13 @@ impl Check<'_> {
                 is_past,
                 first_at: received_at,
                 resolved_at: Timestamp::MAX,
+                expires_at: Timestamp::MAX,
+                has_expired: false,
             });
+            if !is_past && known.resolved_at == Timestamp::MAX {
+                known.has_expired |= known.expires_at < received_at;
+                known.expires_at = ends;
+            }
             if is_resolved && !is_past {
                 known.episode.to = ends;
                 known.resolved_at = known.resolved_at.min(received_at);
