@@ -124,6 +124,9 @@ def rust_steps(options):
         selection = "binary_id(=tributary-store::store) & test(histories::)"
         return rust.run("--profile=full", "-E", selection, HISTORIES=str(400 * options.scale), SEED=str(options.seed))
 
+    def healings():
+        return rust.run("--profile=full", "-E", "test(healings_leave_nothing_that_grows)", TRIBUTARY_HEALINGS="2000")
+
     def doctests():
         return command("cargo", "test", "--doc", "--workspace", "--exclude=tributary-sim")
 
@@ -137,6 +140,7 @@ def rust_steps(options):
         Step("cargo-test", (), 40, rust.run_with_plain_cargo),
         Step("instructions", ("hot-path",), 1, instructions.are_as_recorded),
         Step("histories", ("tests",), 21, histories),
+        Step("healings", ("tests",), 14, healings),
         # From 16 seeds on, the simulator also checks that they reach the rare paths.
         Step("sim/rare-paths", ("sim",), 5, simulator("--start=1", "--seeds=16")),
         Step("sim/seeds", ("sim",), minutes + 3, simulator(*fresh_seeds)),

@@ -392,7 +392,7 @@ async fn kafka_source_that_is_down_holds_only_the_alerts_of_its_own_services() {
     .assert_eq(&world.pages());
 }
 
-/// The variable `TRIBUTARY_HEALINGS` sets their number. 2,000 take some minutes.
+/// The variable `TRIBUTARY_HEALINGS` sets their number. `.ci/full` runs 2,000, which take a quarter of an hour.
 #[tokio::test(start_paused = true)]
 async fn healings_leave_nothing_that_grows_and_deletes_still_work() {
     let count =
